@@ -68,12 +68,13 @@ async fn hedged(
     message: &Lookup,
 ) -> Result<u64, Status> {
     let mut replicas = replicas.iter().copied();
-    let mut calls = node.fan_out::<Replica>(replicas.next()).begin(message)?;
+    let first = node.fan_out::<Replica>(replicas.next());
+    let mut calls = first.request::<Lookup>(message).begin()?;
     let mut last = Status::unsent(Code::Unavailable, "there are no replicas");
     loop {
         tokio::select! {
             answer = calls.next() => match answer {
-                Some((_, Ok(value))) => return Ok(value.to_native()),
+                Some((_, Ok(reply))) => return Ok(reply.body.to_native()),
                 Some((_, Err(status))) => last = status,
                 None => return Err(last),
             },

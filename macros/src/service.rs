@@ -215,6 +215,14 @@ impl Service {
             #deferred
         }
     }
+
+    /// Returns the generics of the called type, and `__C` for any `Route` to it.
+    fn routed_generics(&self) -> Generics {
+        let Self { root, called: (called, generics), .. } = self;
+        let mut routed = generics.clone();
+        routed.params.push(parse_quote!(__C: #root::client::Route<Service = #called>));
+        routed
+    }
 }
 
 /// The constant `NEEDS` of a service or a handler.

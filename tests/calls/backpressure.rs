@@ -288,7 +288,9 @@ fn s5_12_2_detached_calls_that_wait_are_bounded() {
         let detached = async {
             world.run_for(secs(1)).await;
             let fan_out = nodes[0].fan_out::<Worker>([2]).without_timeout();
-            (0..17_000).for_each(|_| fan_out.begin(&Job(Plan::default())).expect("made").detach());
+            for _ in 0..17_000 {
+                fan_out.request::<Job>(&Job(Plan::default())).begin().expect("made").detach();
+            }
         };
         assert_all_ok(join(at_once(&client, 96, holding), detached).await.0);
         world.run_for(secs(5)).await;

@@ -26,6 +26,7 @@ mod progress;
 mod quorum;
 mod reconnect;
 mod repeated_headers;
+mod requests;
 mod send_all;
 mod sick_members;
 mod stacks;

@@ -109,7 +109,7 @@ impl Post {
     #[method(name = "spread")]
     async fn spread(&self, cx: &Context, parcel: View<Parcel>) -> Result<(), Status> {
         let members = cx.node().expect("running").fan_out::<Self>(next(cx, &parcel)).timeout(FAR);
-        members.by_view().begin_method::<PostStall>(&parcel)?.detach();
+        members.by_view().request::<PostStall>(&parcel).begin()?.detach();
         Ok(())
     }
 

@@ -14,6 +14,7 @@ mod mistakes;
 mod oracle;
 mod outages;
 mod recipe;
+mod requests;
 mod routing;
 #[expect(dead_code, reason = "the example's `main` needs real sockets")]
 #[path = "../../examples/scheduler.rs"]

@@ -130,7 +130,9 @@ fn every_operation_of_a_node_that_is_ready_at_once_yields() {
         assert_yields(async || (&mut expired).await);
         let strangers = node.fan_out::<Probe>([8, 9]);
         assert_yields(async || _ = strangers.first_and_cancel_rest(0, &Hang).await);
-        assert_yields(async || _ = strangers.begin(&Hang).expect("encoded").next().await);
+        assert_yields(async || {
+            _ = strangers.request::<Hang>(&Hang).begin().expect("encoded").next().await;
+        });
         assert_yields(async || {
             let taken = Node::builder(7, node.local_addr()).start_on(world.runtime(0)).await;
             taken.expect_err("the port is in use");

@@ -105,7 +105,7 @@ fn an_entry_is_confirmed_only_when_it_is_synced() {
         let (vote, last_log_id) = (heartbeat.vote, heartbeat.prev_log_id);
         if is_snapshot {
             let meta = SnapshotMetaOf::<Types> { last_log_id, ..Default::default() };
-            let call = leader.open_with::<Install>(&(vote, meta).into(), &[]).await;
+            let call = leader.request::<Install>(&(vote, meta).into()).open().await;
             assert_eq!(call.expect("opened").reply().await.expect("skipped").body.vote, vote);
         } else {
             let reply = leader.call_method::<Append>(&heartbeat.into()).await.expect("answered");
@@ -131,7 +131,7 @@ fn a_snapshot_that_ends_inside_the_log_leaves_the_later_entries_usable() {
         let heartbeat = AppendEntriesRequest { entries: Vec::new(), ..append(4) };
         let last_log_id = Some(log_id::<Types>(1, 2, 2));
         let meta = SnapshotMetaOf::<Types> { last_log_id, ..Default::default() };
-        let call = leader.open_with::<Install>(&(heartbeat.vote, meta).into(), &[]).await;
+        let call = leader.request::<Install>(&(heartbeat.vote, meta).into()).open().await;
         let mut call = call.expect("opened");
         let empty_map = Raw(vec![0xa0].into());
         call.send(&empty_map).await.expect("sent");

@@ -76,7 +76,7 @@ pub async fn raw_bodies_go_both_ways(host: &dyn Host) {
             let bytes: Vec<u8> = (0..len).map(|at| at.to_le_bytes()[0]).collect();
             let mut reversed = bytes.clone();
             reversed.reverse();
-            let reply = client.call_raw::<Reverse>(bytes).await.expect("answered");
+            let reply = client.call_method::<Reverse>(&bytes.into()).await.expect("answered");
             assert_eq!(reply, reversed);
             assert!(
                 len == 0 || peer == 1 || reply.as_ptr().addr().is_multiple_of(16),
@@ -207,7 +207,7 @@ pub async fn methods_are_counted_at_both_ends(host: &dyn Host) {
     let (nodes, _) = pair_with_mixed(host).await;
     let client = nodes[0].0.client::<Mixed>(2).timeout(PATIENCE);
     for _ in 0..5 {
-        client.call_raw::<Reverse>(vec![1; 100]).await.expect("answered");
+        client.call_method::<Reverse>(&vec![1; 100].into()).await.expect("answered");
     }
     for fails in [true, false, true] {
         assert_eq!(client.call(&EchoHeader { fails }).await.is_err(), fails);
@@ -329,7 +329,8 @@ pub async fn a_fan_out_takes_the_first_answers(host: &dyn Host) {
         probe.begun.reaches(1).await;
         assert_eq!(probe.dropped.count(), 0);
     }
-    let mut calls = one.fan_out::<Probe>([2_u64]).begin(&Hang).expect("encoded");
+    let second = one.fan_out::<Probe>([2_u64]);
+    let mut calls = second.request::<Hang>(&Hang).begin().expect("encoded");
     calls.add(3_u64);
     let begun = zip(nodes[1].1.begun.reaches(2), nodes[2].1.begun.reaches(2));
     or(async { drop(calls.next().await) }, async {

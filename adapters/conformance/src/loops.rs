@@ -57,7 +57,8 @@ impl Loop {
                     _ = node.fan_out::<Probe>([1, 2]).first_and_cancel_rest(2, &Hang).await;
                 }
                 Self::FanOutCalls => {
-                    let mut calls = node.fan_out::<Probe>([1, 2]).begin(&Hang).expect("encoded");
+                    let both = node.fan_out::<Probe>([1, 2]);
+                    let mut calls = both.request::<Hang>(&Hang).begin().expect("encoded");
                     while calls.next().await.is_some() {}
                 }
                 Self::Watch => _ = node.watch().next().await,

@@ -62,7 +62,7 @@ pub async fn streams_wait_for_room_before_there_is_a_connection(host: &dyn Host)
     let many = (1..=50_usize).map(|len| {
         let client = one.client::<Watches>(2).timeout(PATIENCE);
         spawn(&*runtime, async move {
-            let mut watch = client.open_with::<Watch>(&vec![7; len].into(), &[]).await?;
+            let mut watch = client.request::<Watch>(&vec![7; len].into()).open().await?;
             let mut chunks = Vec::new();
             while let Some(chunk) = watch.next().await {
                 chunks.push(chunk?);
@@ -91,8 +91,9 @@ pub async fn a_request_that_was_released_leaves_its_room_to_others(host: &dyn Ho
     let mut open = Vec::new();
     for count in 1..=20 {
         // Only the last has an attachment, which the context holds until the handler ends.
-        let beside = if count == 20 { std::slice::from_ref(&blob) } else { &[] };
-        let mut watch = client.open_with::<Watch>(&large, beside).await.expect("open");
+        let request = client.request::<Watch>(&large);
+        let request = if count == 20 { request.attach(blob.clone()) } else { request };
+        let mut watch = request.open().await.expect("open");
         assert_eq!(watch.next().await.expect("one").expect("well"), b"40000"[..]);
         open.push(watch);
     }
@@ -103,9 +104,6 @@ pub async fn a_request_that_was_released_leaves_its_room_to_others(host: &dyn Ho
         assert_eq!(watch.reply().await.expect("answered").body, b"40000"[..]);
     }
     for _ in 0..20 {
-        assert_eq!(
-            client.call_raw::<Weigh>(large.0.clone()).await.expect("answered"),
-            b"40000"[..]
-        );
+        assert_eq!(client.call_method::<Weigh>(&large).await.expect("answered"), b"40000"[..]);
     }
 }

@@ -271,10 +271,11 @@ pub mod server {
 pub mod client {
     pub use chinwag_core::rpc::Headers;
 
-    pub use crate::call::by_view::{RouteViews, ViewSender};
-    pub use crate::call::client::{Reply, Request};
+    pub use crate::call::by_view::ViewSender;
     pub use crate::call::fan_out::{Answer, Calls, FanOut};
     pub use crate::call::options::CallOptions;
+    pub use crate::call::reply::Reply;
+    pub use crate::call::request::Request;
     pub use crate::call::route::Route;
     pub use crate::call::stream_call::{CallReader, StreamCall};
     #[cfg(feature = "tower")]

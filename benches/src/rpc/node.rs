@@ -103,7 +103,8 @@ pub fn local_calls(count: u64) {
         node.add_service(Echo).expect("the first");
         let client = node.client::<Echo>(CLIENT);
         for _ in 0..count {
-            client.call_raw::<EchoRaw>(Bytes::from_static(&[7; 32])).await.expect("answered");
+            let body = Raw(Bytes::from_static(&[7; 32]));
+            client.call_method::<EchoRaw>(&body).await.expect("answered");
         }
     });
 }
@@ -244,13 +245,13 @@ impl Handler<EchoRaw> for Echo {
 #[derive(Clone)]
 pub(super) struct RawCaller {
     client: Client<Echo>,
-    body: Bytes,
+    body: Raw,
 }
 
 impl Caller for RawCaller {
     async fn call(&mut self) {
-        let answer = self.client.call_raw::<EchoRaw>(self.body.clone()).await.expect("echoed");
-        assert_eq!(answer.len(), self.body.len());
+        let answer = self.client.call_method::<EchoRaw>(&self.body).await.expect("echoed");
+        assert_eq!(answer.len(), self.body.0.len());
     }
 }
 

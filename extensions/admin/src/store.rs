@@ -8,8 +8,8 @@ use chinwag::{Bytes, Code, Context, Node, Raw, Service, Status};
 /// Asks the store replica on `node` to forget the replica `id`. Fails if `node` has no store.
 /// Only the deadline of the command `cx` limits the wait, because the voters may have much to copy.
 pub(crate) async fn forget(cx: &Context, node: &Node, id: u64) -> Result<(), Status> {
-    let id = Bytes::copy_from_slice(&id.to_le_bytes());
-    match cx.client::<Operator>(node.id()).without_timeout().call_raw::<Forget>(id).await {
+    let id = Raw(Bytes::copy_from_slice(&id.to_le_bytes()));
+    match cx.client::<Operator>(node.id()).without_timeout().call_method::<Forget>(&id).await {
         Err(status) if status.code == Code::UnknownService => {
             Err(Status::new(Code::AppError, "it has no store"))
         }

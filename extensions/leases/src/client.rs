@@ -5,17 +5,20 @@ use std::marker::PhantomData;
 use std::pin::pin;
 use std::time::Duration;
 
-use chinwag::client::{CallOptions, Route, RouteViews};
-use chinwag::messages::{Message, Method, Payload, Received};
+use chinwag::client::{CallOptions, Reply, Request, Route};
+use chinwag::error::HeadersError;
+use chinwag::messages::{Message, Method, Received};
+use chinwag::monitoring::TraceContext;
 use chinwag::protocol::time::Instant;
 use chinwag::server::Handler;
-use chinwag::{Client, NodeId, Service, Status, View};
+use chinwag::{Client, NodeId, Service, Status};
 use futures_lite::future::or;
 use futures_util::future::maybe_done;
 
 use crate::error::NotHolder;
 use crate::retries::{Retries, has_missed_holder, is_lost, timeout_default};
 use crate::route::{Router, Target};
+use crate::shared::ended;
 
 /// A client for the service `S` on whichever node holds one slot, from
 /// [`Slots::client`](crate::Slots::client).
@@ -37,7 +40,11 @@ use crate::route::{Router, Target};
 pub struct SlotClient<S> {
     router: Router,
     slot: u32,
+    /// The time limit of a call with all its attempts. `Duration::MAX` means none.
     timeout: Duration,
+    /// The latest end of a call with all its attempts.
+    deadline: Option<Instant>,
+    /// The options of each attempt.
     options: CallOptions,
     service: PhantomData<fn() -> S>,
 }
@@ -46,7 +53,7 @@ impl<S: Service> SlotClient<S> {
     pub(crate) fn new(router: Router, slot: u32) -> Self {
         let timeout = timeout_default(router.term());
         let options = CallOptions::new().without_timeout();
-        Self { router, slot, timeout, options, service: PhantomData }
+        Self { router, slot, timeout, deadline: None, options, service: PhantomData }
     }
 
     /// Sets the time limit of a call, including all retries. The default is long enough for a dead
@@ -56,16 +63,53 @@ impl<S: Service> SlotClient<S> {
         Self { timeout, ..self }
     }
 
+    /// Lets calls wait until a holder answers, or the caller's node ends. A deadline still applies.
+    #[must_use]
+    pub fn without_timeout(self) -> Self {
+        Self { timeout: Duration::MAX, options: self.options.without_timeout(), ..self }
+    }
+
+    /// Ends calls at `deadline` at the latest, including all retries: see [`CallOptions::until`].
+    #[must_use]
+    pub fn until(self, deadline: Instant) -> Self {
+        let earliest = self.deadline.map_or(deadline, |earlier| earlier.min(deadline));
+        Self { deadline: Some(earliest), options: self.options.until(deadline), ..self }
+    }
+
     /// Makes calls yield to the others of their connection: see [`CallOptions::background`].
     #[must_use]
     pub fn background(self) -> Self {
         Self { options: self.options.background(), ..self }
     }
 
-    /// Sets the headers, the class and the time limits of each attempt.
+    /// Sets the parent span of the calls: see [`CallOptions::traced`].
+    #[must_use]
+    pub fn traced(self, parent: TraceContext) -> Self {
+        Self { options: self.options.traced(parent), ..self }
+    }
+
+    /// Adds a header to each call.
+    ///
+    /// # Errors
+    /// As [`CallOptions::header`].
+    pub fn header(self, key: &str, value: &[u8]) -> Result<Self, HeadersError> {
+        Ok(Self { options: self.options.header(key, value)?, ..self })
+    }
+
+    /// Sets a header of each call, and replaces an earlier value of `key`.
+    ///
+    /// # Errors
+    /// As [`CallOptions::set_header`].
+    pub fn set_header(self, key: &str, value: &[u8]) -> Result<Self, HeadersError> {
+        Ok(Self { options: self.options.set_header(key, value)?, ..self })
+    }
+
+    /// Replaces the options of each attempt, as
+    /// [`Client::with_options`](chinwag::Client::with_options) does. The time limits of the whole
+    /// call stay.
     #[must_use]
     pub fn with_options(self, options: CallOptions) -> Self {
-        Self { options, ..self }
+        Self { options: self.options.replaced_by(options), ..self }
     }
 
     /// Calls the node that holds the slot, and returns its reply.
@@ -91,19 +135,46 @@ impl<S: Service> SlotClient<S> {
     where
         S: Handler<M>,
     {
-        self.with_retries::<M, _>(|client| async move { client.call_method::<M>(request).await })
-            .await
+        self.route_body::<M>(request).await
     }
 
-    /// Makes an `attempt` of the method `M` at each holder that is found, until one is final.
-    async fn with_retries<M: Method, F>(
-        &self,
-        attempt: impl Fn(Client<S>) -> F,
-    ) -> Result<Received<M::Reply>, Status>
+    /// Returns a builder for one call of any [`Method`]. It can add headers and attachments, and
+    /// returns those of the reply.
+    pub fn request<'a, M: Method>(&'a self, body: &'a M::Request) -> Request<'a, Self, M> {
+        Request::new(self, body)
+    }
+
+    /// Returns the time that a call may take if it begins now.
+    fn time_limit(&self) -> Duration {
+        let Some(deadline) = self.deadline else { return self.timeout };
+        self.timeout.min(deadline.since(self.router.runtime().now().mono))
+    }
+
+    /// Returns the client for an attempt at `peer`, or an error if the caller has ended.
+    fn client(&self, peer: NodeId, deadline: Instant) -> Result<Client<S>, Status> {
+        let client = self.router.client(peer)?.with_options(self.options.clone());
+        Ok(if deadline == Instant::FAR_FUTURE { client } else { client.until(deadline) })
+    }
+
+    /// Returns the likely holder according to `peer`. Without a peer, it returns `None` at once.
+    async fn ask_hint(&self, peer: Option<NodeId>, deadline: Instant) -> Option<NodeId> {
+        self.router.hints(peer?, [self.slot].into(), deadline).await.remove(&self.slot)
+    }
+}
+
+impl<S: Service> Route for SlotClient<S> {
+    type Service = S;
+
+    fn options(&self) -> &CallOptions {
+        &self.options
+    }
+
+    /// Makes an attempt at each holder that is found, until one is final.
+    async fn route<M: Method>(&self, request: Request<'_, Self, M>) -> Result<Reply<M>, Status>
     where
-        F: Future<Output = Result<Received<M::Reply>, Status>>,
+        S: Handler<M>,
     {
-        let mut retries = Retries::new(&self.router, self.timeout);
+        let mut retries = Retries::new(&self.router, self.time_limit());
         let mut hint = None;
         let mut lacks_hints = false;
         let mut has_run = false;
@@ -111,9 +182,9 @@ impl<S: Service> SlotClient<S> {
         let failure = loop {
             if let Some(Target { peer, may_redirect }) = self.router.target(self.slot, hint.take())
             {
-                let client = match self.router.client::<S>(peer) {
-                    Ok(client) => client.with_options(self.options.clone()).until(retries.deadline),
-                    Err(ended) => break ended,
+                let client = match self.client(peer, retries.deadline) {
+                    Ok(client) => client,
+                    Err(status) => break status,
                 };
 
                 // The question travels beside the attempt. Between two attempts, it would delay a
@@ -124,7 +195,7 @@ impl<S: Service> SlotClient<S> {
                     question.as_mut().await;
                     pending().await
                 };
-                let status = match or(attempt(client), ask).await {
+                let status = match or(request.via(&client).send(), ask).await {
                     Ok(reply) => return Ok(reply),
                     Err(status) => status,
                 };
@@ -141,6 +212,9 @@ impl<S: Service> SlotClient<S> {
                     None => break status,
                 }
                 retries.note_failure(peer, status);
+            } else if retries.deadline == Instant::FAR_FUTURE && self.router.runtime().has_ended() {
+                // No deadline ends the search, and a node that has ended learns of no holder.
+                break ended();
             }
 
             if !retries.pause().await {
@@ -150,35 +224,6 @@ impl<S: Service> SlotClient<S> {
 
         self.router.runtime().cooperate().await;
         Err(if has_run { failure.having_run() } else { failure })
-    }
-
-    /// Returns the likely holder according to `peer`. Without a peer, it returns `None` at once.
-    async fn ask_hint(&self, peer: Option<NodeId>, deadline: Instant) -> Option<NodeId> {
-        self.router.hints(peer?, [self.slot].into(), deadline).await.remove(&self.slot)
-    }
-}
-
-impl<S: Service> Route<S> for SlotClient<S> {
-    async fn route<M: Method>(&self, request: &M::Request) -> Result<Received<M::Reply>, Status>
-    where
-        S: Handler<M>,
-    {
-        self.call_method::<M>(request).await
-    }
-}
-
-impl<S: Service> RouteViews for SlotClient<S> {
-    type Service = S;
-
-    async fn route_view<M: Method<Request: Payload>>(
-        &self,
-        request: &View<M::Request>,
-    ) -> Result<Received<M::Reply>, Status>
-    where
-        S: Handler<M>,
-    {
-        self.with_retries::<M, _>(|client| async move { client.route_view::<M>(request).await })
-            .await
     }
 }
 

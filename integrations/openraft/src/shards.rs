@@ -9,8 +9,8 @@ use std::time::Duration;
 use chinwag::client::{CallOptions, StreamCall};
 use chinwag::messages::{Method, Received, Streaming};
 use chinwag::protocol::rpc::config::NAME_LEN_MAX;
-use chinwag::server::Methods;
-use chinwag::{Client, Code, Service, Status};
+use chinwag::server::{Handler, Methods, StreamHandler};
+use chinwag::{Client, Code, Context, Incoming, Outgoing, Service, Status};
 
 use crate::group::RaftGroup;
 
@@ -54,13 +54,31 @@ impl<C: RaftGroup> Suffixed<C> {
     };
 }
 
-/// The type parameter of a client whose calls each name their service.
+/// The type parameter of a client whose calls each name their service. It may call any method.
 pub(crate) enum AnyService {}
 
 impl Service for AnyService {
     const NAME: &'static str = "";
 
     fn methods(_: &mut Methods<Self>) {}
+}
+
+impl<K: Method> Handler<K> for AnyService {
+    async fn handle(&self, _: &Context, _: Received<K::Request>) -> Result<K::Reply, Status> {
+        match *self {}
+    }
+}
+
+impl<K: Streaming> StreamHandler<K> for AnyService {
+    async fn handle(
+        &self,
+        _: &Context,
+        _: Received<K::Request>,
+        _: Incoming<K::In>,
+        _: Outgoing<K::Out>,
+    ) -> Result<K::Reply, Status> {
+        match *self {}
+    }
 }
 
 /// A client for the member of one group on one node.
@@ -101,12 +119,13 @@ impl Callee {
         &self,
         request: &K::Request,
     ) -> Result<Received<K::Reply>, Status> {
-        match self.client.__call_as::<K>(self.service, request).await {
+        match self.client.request::<K>(request).service_name(self.service).send().await {
+            Ok(reply) => Ok(reply.body),
             // Each error of a handler counts as having run, but this one has reached no replica.
             Err(status) if self.shard.is_some() && status.code == Code::UnknownService => {
                 Err(Status::never_ran(status.code, status.message))
             }
-            reply => reply,
+            Err(status) => Err(status),
         }
     }
 
@@ -115,7 +134,8 @@ impl Callee {
         self,
         request: &K::Request,
     ) -> Result<StreamCall<K>, Status> {
-        self.client.without_timeout().__open_as(self.service, request, &[]).await
+        let client = self.client.without_timeout();
+        client.request::<K>(request).service_name(self.service).open().await
     }
 }
 

@@ -3,7 +3,7 @@
 
 use proc_macro2::TokenStream;
 use quote::quote;
-use syn::{Ident, Path, parse_quote};
+use syn::{Ident, Path};
 
 use super::Service;
 use super::call::Call;
@@ -16,13 +16,12 @@ pub(super) fn expand(service: &Service, client: &Ident) -> TokenStream {
     let methods = |is_wanted: fn(&Call) -> bool| -> TokenStream {
         calls.clone().filter(|call| is_wanted(call)).map(|call| method(root, call)).collect()
     };
-    let unary = methods(|call| !call.is_one_way && !call.wire.is_streaming());
+    let unary = methods(Call::is_unary);
     let one_way = methods(|call| call.is_one_way);
     let streaming = methods(|call| call.wire.is_streaming());
 
     let (parameters, _, bounds) = generics.split_for_impl();
-    let mut routed = generics.clone();
-    routed.params.push(parse_quote!(__C: #root::client::RouteViews<Service = #called>));
+    let routed = service.routed_generics();
     let (routed, ..) = routed.split_for_impl();
 
     quote! {
@@ -47,12 +46,13 @@ pub(super) fn expand(service: &Service, client: &Ident) -> TokenStream {
 /// The method is generic, so that it also compiles for a request that has no view, such as `Json`.
 fn method(root: &Path, call: &Call) -> TokenStream {
     let Call { ident, vis, conditions, method, .. } = call;
+    let request = quote!(#root::ByView::by_view(self.0).request::<#method>(__request));
     let send = if call.is_one_way {
-        quote!(send_method::<#method>(__request))
+        quote!(#request.wait_and_send_one_way().await)
     } else if call.wire.is_streaming() {
-        quote!(open_with::<#method>(__request, &[]))
+        quote!(#request.open().await)
     } else {
-        quote!(call_method::<#method>(__request))
+        quote!(#request.send().await.map(|__reply| __reply.body))
     };
     let output = output(root, call);
     quote! {
@@ -65,7 +65,7 @@ fn method(root: &Path, call: &Call) -> TokenStream {
         where
             #method: #root::messages::Method<Request = __R>,
         {
-            #root::ByView::by_view(self.0).#send.await
+            #send
         }
     }
 }

@@ -174,6 +174,11 @@ impl Call {
         });
     }
 
+    /// Returns whether the call has one request and one reply.
+    pub(super) fn is_unary(&self) -> bool {
+        !self.is_one_way && !self.wire.is_streaming()
+    }
+
     /// The error if this call and an `earlier` one are the same method.
     pub(super) fn clash(&self, earlier: &Self) -> Option<Error> {
         let identity = |call: &Self| match call.wire.name.as_ref().map(LitStr::value) {

@@ -16,55 +16,67 @@ pub(super) fn expand(service: &Service) -> TokenStream {
     );
     let (parameters, _, bounds) = generics.split_for_impl();
     let default = generics.params.is_empty().then(|| quote!(= #root::Client<#called>));
-    let unary = quote!(call_method);
-    let direct = calls.iter().map(|call| method(root, call, &unary));
-    let answered = calls.iter().filter(|call| !call.is_one_way);
-    let balanced = answered.clone().map(|call| method(root, call, &unary));
-    // The parameters of a generic service would not be constrained by the client's type.
-    let routed = generics.params.is_empty().then(|| {
-        let calls = answered.filter(|call| !call.wire.is_streaming());
-        let methods = calls.map(|call| method(root, call, &quote!(route)));
-        quote! {
-            #[allow(dead_code, private_bounds)]
-            impl<__C: #root::client::Route<#called>> #client<__C> { #(#methods)* }
-        }
-    });
+
+    let methods = |is_wanted: fn(&Call) -> bool| -> TokenStream {
+        calls.iter().filter(|call| is_wanted(call)).map(|call| method(root, call)).collect()
+    };
+    let unary = methods(Call::is_unary);
+    let direct = methods(|call| !call.is_unary());
+    let streaming = methods(|call| call.wire.is_streaming());
+
+    let routed = service.routed_generics();
+    let (routed, ..) = routed.split_for_impl();
     let by_view = by_view::expand(service, &client);
     quote! {
         #[doc = #doc]
         #[derive(Clone, Debug)]
         #[allow(dead_code, private_interfaces)]
         #vis struct #client<__C #default>(pub __C);
+        #[allow(dead_code, private_bounds)]
+        impl #routed #client<__C> #bounds { #unary }
         #[allow(dead_code)]
-        impl #parameters #client<#root::Client<#called>> #bounds { #(#direct)* }
+        impl #parameters #client<#root::Client<#called>> #bounds { #direct }
         #[allow(dead_code)]
-        impl #parameters #client<#root::Balanced<#called>> #bounds { #(#balanced)* }
-        #routed
+        impl #parameters #client<#root::Balanced<#called>> #bounds { #streaming }
         #by_view
     }
 }
 
-/// `unary` is the wrapped client's method for a call without streams.
-fn method(root: &Path, call: &Call, unary: &TokenStream) -> TokenStream {
+fn method(root: &Path, call: &Call) -> TokenStream {
     let Call { ident, vis, docs, conditions, method, .. } = call;
     let (parameter, request) = call.request.of_client(root);
-    let body = if call.is_one_way {
-        quote!(send_method::<#method>(#request).await)
+    let send = if call.is_one_way {
+        quote!(self.0.request::<#method>(#request).wait_and_send_one_way())
     } else if call.wire.is_streaming() {
-        quote!(open_with::<#method>(#request, &[]).await)
+        quote!(self.0.request::<#method>(#request).open())
     } else {
-        quote!(#unary::<#method>(#request).await)
+        quote!(#root::client::Route::route_body::<#method>(&self.0, #request))
     };
+
     let output = output(root, call);
+    let result = quote!(::core::result::Result<#output, #root::Status>);
+    let function = if call.is_unary() {
+        // From an `async fn` that awaits a method of `Route`, the compiler cannot infer `Send` if
+        // the service's type has a hidden lifetime, as `Cache<Box<dyn Disk>>` does.
+        quote! {
+            #vis fn #ident(
+                &self,
+                #parameter
+            ) -> impl ::core::future::Future<Output = #result> + ::core::marker::Send {
+                async move { #send.await }
+            }
+        }
+    } else {
+        quote!(#vis async fn #ident(&self, #parameter) -> #result { #send.await })
+    };
+
     let doc = docs.is_empty().then(|| format!("Calls `{ident}`.")).into_iter();
     quote! {
         #conditions
-        #[allow(clippy::too_many_arguments)]
+        #[allow(clippy::too_many_arguments, clippy::manual_async_fn)]
         #(#docs)*
         #(#[doc = #doc])*
-        #vis async fn #ident(&self, #parameter) -> ::core::result::Result<#output, #root::Status> {
-            self.0.#body
-        }
+        #function
     }
 }
 

@@ -183,7 +183,7 @@ impl Clients {
     }
 
     async fn download(&self, id: OpId, order: Order, request: &Raw) -> Result<(), Status> {
-        let (mut call, mut read) = (self.quick.open_with::<QuickDownload>(request, &[]).await?, 0);
+        let (mut call, mut read) = (self.quick.request::<QuickDownload>(request).open().await?, 0);
         while let Some(chunk) = call.next().await {
             body::check_part(&self.record, &chunk?, id, read, order.part_len);
             self.record.causes().receive(self.via.run, id, Payload::Chunk(read));
@@ -194,7 +194,7 @@ impl Clients {
     }
 
     async fn upload(&self, id: OpId, order: Order, request: &Raw) -> Result<(), Status> {
-        let mut call = self.quick.open_with::<QuickUpload>(request, &[]).await?;
+        let mut call = self.quick.request::<QuickUpload>(request).open().await?;
         for index in 0..order.chunks {
             self.record.causes().send(self.via.run, id, Payload::Chunk(index));
             call.send(&body::part(id, index, order.part_len)).await?;
@@ -225,7 +225,7 @@ impl Post<'_> {
         client: &Client<S>,
     ) -> Result<(), Status> {
         if let Kind::Send(_) = self.kind {
-            return client.send_method::<M>(self.request).await;
+            return client.request::<M>(self.request).wait_and_send_one_way().await;
         }
         let request = client.request::<M>(self.request);
         request.header(body::HEADER, &body::number(self.id)).expect("a short header").send_one_way()

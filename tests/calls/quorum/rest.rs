@@ -35,13 +35,13 @@ fn the_other_calls_finish_or_are_cancelled_as_the_name_says() {
     let finished = [
         writes_per_replica(async |all, put| all.first_and_finish_rest(2, &put).await.is_ok()),
         writes_per_replica(async |all, put| {
-            all.first_and_finish_rest_method::<Put>(2, &put).await.is_ok()
+            all.request::<Put>(&put).first_and_finish_rest(2).await.is_ok()
         }),
         writes_per_replica(async |all, put| {
             all.by_view().first_and_finish_rest(2, &view(&put)).await.is_ok()
         }),
         writes_per_replica(async |all, put| {
-            all.by_view().first_and_finish_rest_method::<Put>(2, &view(&put)).await.is_ok()
+            all.by_view().request::<Put>(&view(&put)).first_and_finish_rest(2).await.is_ok()
         }),
     ];
     assert_eq!(finished, [[20, 20, 20]; 4]);
@@ -49,13 +49,13 @@ fn the_other_calls_finish_or_are_cancelled_as_the_name_says() {
     let cancelled = [
         writes_per_replica(async |all, put| all.first_and_cancel_rest(2, &put).await.is_ok()),
         writes_per_replica(async |all, put| {
-            all.first_and_cancel_rest_method::<Put>(2, &put).await.is_ok()
+            all.request::<Put>(&put).first_and_cancel_rest(2).await.is_ok()
         }),
         writes_per_replica(async |all, put| {
             all.by_view().first_and_cancel_rest(2, &view(&put)).await.is_ok()
         }),
         writes_per_replica(async |all, put| {
-            all.by_view().first_and_cancel_rest_method::<Put>(2, &view(&put)).await.is_ok()
+            all.by_view().request::<Put>(&view(&put)).first_and_cancel_rest(2).await.is_ok()
         }),
     ];
     assert_eq!(cancelled, [[20, 20, 0]; 4]);

@@ -1,7 +1,8 @@
 //! The ways to declare a subscription, and its deadline.
 
-use chinwag::message;
 use chinwag::messages::{Layouts, Method, Never, Streaming, stream_fingerprint};
+use chinwag::server::{Methods, StreamHandler};
+use chinwag::{Context, Incoming, Outgoing, Service, View, message};
 
 use super::*;
 
@@ -20,6 +21,27 @@ impl Streaming for ByHand {
     const IS_SUBSCRIPTION: bool = true;
 }
 
+/// A service that no node has, whose client calls the feed by its name.
+enum OtherName {}
+
+impl Service for OtherName {
+    const NAME: &'static str = "other name";
+
+    fn methods(_: &mut Methods<Self>) {}
+}
+
+impl StreamHandler<ByHand> for OtherName {
+    async fn handle(
+        &self,
+        _: &Context,
+        _: View<()>,
+        _: Incoming<Never>,
+        _: Outgoing<u64>,
+    ) -> Result<(), Status> {
+        match *self {}
+    }
+}
+
 #[message(name = "watch", outgoing = u64, subscription)]
 struct Watch;
 
@@ -36,7 +58,8 @@ fn s5_17_only_the_default_timeout_does_not_apply() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 2).await;
         let direct = || nodes[0].client::<Feed>(2);
-        let by_hand = direct().__open_as::<ByHand>("feed", &(), &[]).await;
+        let by_hand = nodes[0].client::<OtherName>(2);
+        let by_hand = by_hand.request::<ByHand>(&()).service_name("feed").open().await;
         let mut by_hand = by_hand.expect("it opens");
         let unlimited = [
             served(FeedClient(direct()).follow().await).await,

@@ -141,7 +141,7 @@ impl<const AS: bool, const TO: bool> StreamHandler<Install> for Relay<AS, TO> {
         mut chunks: Incoming<Raw>,
         _: Outgoing<Never>,
     ) -> Result<Cbor, Status> {
-        let mut call = Self::replica(cx).open_with::<Install>(&request, &[]).await?;
+        let mut call = Self::replica(cx).request::<Install>(&request).open().await?;
         let mut data = Vec::new();
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk?;

@@ -73,7 +73,7 @@ pub(super) fn pour(node: &Node, to: u64, is_on: &Arc<AtomicBool>) {
 
 async fn upload(client: &Client<Sink>, is_on: &AtomicBool) -> Result<(), Status> {
     let chunk = Bytes::from(vec![0; Upload::CHUNK_LEN_MAX as usize]);
-    let mut call = client.open_with::<Upload>(&Cbor::new(()), &[]).await?;
+    let mut call = client.request::<Upload>(&Cbor::new(())).open().await?;
     while is_on.load(SeqCst) {
         call.send(&Raw(chunk.clone())).await?;
     }

@@ -3,19 +3,17 @@
 //! The clients' own methods cannot also take views. A generic parameter would cost their callers
 //! type inference, and coercions such as that of `&Box<T>`.
 
-use std::future::Future;
-
 use bytes::Bytes;
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::Status;
 
 use crate::call::balanced::Balanced;
-use crate::call::client::{Client, Request, receive};
-use crate::call::fan_out::{Calls, FanOut, FanOutError, Rest};
+use crate::call::client::Client;
+use crate::call::fan_out::{FanOut, FanOutError, Rest};
+use crate::call::request::Request;
 use crate::call::request_body::RequestBody;
-use crate::call::source::Source;
+use crate::call::route::Route;
 use crate::call::stream_call::StreamCall;
-use crate::call::target::OutboundRequest;
 use crate::link::stream_halves::Outgoing;
 use crate::message::method::{Message, Method, Payload, Received, Streaming};
 use crate::message::view::View;
@@ -64,56 +62,7 @@ pub trait ByView {
 #[must_use = "nothing is sent before one of its methods is called"]
 pub struct ViewSender<C>(C);
 
-/// A client that can make a unary call with a view. An extension implements it beside
-/// [`Route`](crate::client::Route), which gives its client [`ByView`].
-pub trait RouteViews {
-    /// The service that is called.
-    type Service: Service;
-
-    /// Calls the method `M` with a view of its request.
-    ///
-    /// # Errors
-    /// The status of the call.
-    fn route_view<M: Method<Request: Payload>>(
-        &self,
-        request: &View<M::Request>,
-    ) -> impl Future<Output = Result<Received<M::Reply>, Status>> + Send
-    where
-        Self::Service: Handler<M>;
-}
-
-impl<S: Service> RouteViews for Client<S> {
-    type Service = S;
-
-    async fn route_view<M: Method<Request: Payload>>(
-        &self,
-        request: &View<M::Request>,
-    ) -> Result<Received<M::Reply>, Status>
-    where
-        S: Handler<M>,
-    {
-        let headers = self.target.options.headers.clone();
-        let outbound = RequestBody::<M>::of_view(request).packed::<S>(headers)?;
-        let arrived = self.target.send(Source::Kept(&outbound)).await?;
-        receive::<M>(arrived.body)
-    }
-}
-
-impl<S: Service> RouteViews for Balanced<S> {
-    type Service = S;
-
-    async fn route_view<M: Method<Request: Payload>>(
-        &self,
-        request: &View<M::Request>,
-    ) -> Result<Received<M::Reply>, Status>
-    where
-        S: Handler<M>,
-    {
-        self.call_body::<M>(RequestBody::of_view(request)).await
-    }
-}
-
-impl<C: RouteViews> ByView for &C {
+impl<C: Route> ByView for &C {
     type Sender = ViewSender<Self>;
 
     fn by_view(self) -> Self::Sender {
@@ -145,56 +94,31 @@ impl<'a, M: Streaming<In: Payload>> ByView for &'a mut StreamCall<M> {
     }
 }
 
-impl<C: RouteViews> ViewSender<&C> {
+impl<'a, C: Route> ViewSender<&'a C> {
     /// Calls like [`Client::call`].
     pub async fn call<M: Message>(self, message: &View<M>) -> Result<Received<M::Reply>, Status>
     where
         C::Service: Handler<M>,
     {
-        self.0.route_view::<M>(message).await
+        Ok(self.request::<M>(message).send().await?.body)
     }
 
-    /// Calls like [`Client::call_method`].
-    pub async fn call_method<M: Method<Request: Payload>>(
-        self,
-        request: &View<M::Request>,
-    ) -> Result<Received<M::Reply>, Status>
-    where
-        C::Service: Handler<M>,
-    {
-        self.0.route_view::<M>(request).await
-    }
-}
-
-impl<'a, S: Service> ViewSender<&'a Client<S>> {
-    /// Returns a builder for one call, like [`Client::request`].
+    /// Returns a builder for one request, like [`Client::request`].
     pub fn request<M: Method<Request: Payload>>(
         self,
         body: &'a View<M::Request>,
-    ) -> Request<'a, S, M>
-    where
-        S: Handler<M>,
-    {
-        self.0.request_of(RequestBody::of_view(body))
+    ) -> Request<'a, C, M> {
+        Request::of(self.0, self.0.options(), RequestBody::of_view(body))
     }
+}
 
+impl<S: Service> ViewSender<&Client<S>> {
     /// Sends a one-way message like [`Client::send`].
     pub async fn send<M: Message>(self, message: &View<M>) -> Result<(), Status>
     where
         S: Handler<M>,
     {
-        self.send_method::<M>(message).await
-    }
-
-    /// Sends a one-way message like [`Client::send_method`].
-    pub async fn send_method<M: Method<Request: Payload>>(
-        self,
-        request: &View<M::Request>,
-    ) -> Result<(), Status>
-    where
-        S: Handler<M>,
-    {
-        self.0.target.send_one_way(Client::<S>::MAILBOX, self.outbound::<M>(request)?).await
+        self.request::<M>(message).wait_and_send_one_way().await
     }
 
     /// Queues a one-way message like [`Client::one_way`].
@@ -202,7 +126,7 @@ impl<'a, S: Service> ViewSender<&'a Client<S>> {
     where
         S: Handler<M>,
     {
-        self.0.target.one_way(Client::<S>::MAILBOX, self.outbound::<M>(message)?)
+        self.request::<M>(message).send_one_way()
     }
 
     /// Opens a streaming call like [`Client::open`].
@@ -213,26 +137,7 @@ impl<'a, S: Service> ViewSender<&'a Client<S>> {
     where
         S: StreamHandler<M>,
     {
-        self.open_with::<M>(request, &[]).await
-    }
-
-    /// Opens a streaming call like [`Client::open_with`].
-    pub async fn open_with<M: Streaming<Request: Payload>>(
-        self,
-        request: &View<M::Request>,
-        attachments: &[Bytes],
-    ) -> Result<StreamCall<M>, Status>
-    where
-        S: StreamHandler<M>,
-    {
-        self.0.open_body(S::NAME, RequestBody::of_view(request), attachments).await
-    }
-
-    fn outbound<M: Method<Request: Payload>>(
-        self,
-        request: &View<M::Request>,
-    ) -> Result<OutboundRequest, Status> {
-        RequestBody::<M>::of_view(request).outbound::<S>(self.0.target.options.headers.clone())
+        self.request::<M>(request).open().await
     }
 }
 
@@ -245,23 +150,11 @@ impl<S: Service> ViewSender<&Balanced<S>> {
     where
         S: StreamHandler<M>,
     {
-        self.open_with::<M>(request, &[]).await
-    }
-
-    /// Opens a streaming call like [`Balanced::open_with`].
-    pub async fn open_with<M: Streaming<Request: Payload>>(
-        self,
-        request: &View<M::Request>,
-        attachments: &[Bytes],
-    ) -> Result<StreamCall<M>, Status>
-    where
-        S: StreamHandler<M>,
-    {
-        self.0.open_body(RequestBody::of_view(request), attachments).await
+        self.request::<M>(request).open().await
     }
 }
 
-impl<S: Service> ViewSender<&FanOut<S>> {
+impl<'a, S: Service> ViewSender<&'a FanOut<S>> {
     /// Calls every member like [`FanOut::first_and_finish_rest`].
     pub async fn first_and_finish_rest<M: Message>(
         self,
@@ -271,7 +164,7 @@ impl<S: Service> ViewSender<&FanOut<S>> {
     where
         S: Handler<M>,
     {
-        self.0.first_body::<M>(needed, RequestBody::of_view(message), Rest::Finish).await
+        self.0.first(needed, self.request::<M>(message), Rest::Finish, |reply| reply.body).await
     }
 
     /// Calls every member like [`FanOut::first_and_cancel_rest`].
@@ -283,50 +176,15 @@ impl<S: Service> ViewSender<&FanOut<S>> {
     where
         S: Handler<M>,
     {
-        self.0.first_body::<M>(needed, RequestBody::of_view(message), Rest::Cancel).await
+        self.0.first(needed, self.request::<M>(message), Rest::Cancel, |reply| reply.body).await
     }
 
-    /// Calls every member like [`FanOut::first_and_finish_rest_method`].
-    pub async fn first_and_finish_rest_method<M: Method<Request: Payload>>(
+    /// Returns a builder for one fan-out, like [`FanOut::request`].
+    pub fn request<M: Method<Request: Payload>>(
         self,
-        needed: usize,
-        request: &View<M::Request>,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
-    where
-        S: Handler<M>,
-    {
-        self.0.first_body(needed, RequestBody::of_view(request), Rest::Finish).await
-    }
-
-    /// Calls every member like [`FanOut::first_and_cancel_rest_method`].
-    pub async fn first_and_cancel_rest_method<M: Method<Request: Payload>>(
-        self,
-        needed: usize,
-        request: &View<M::Request>,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
-    where
-        S: Handler<M>,
-    {
-        self.0.first_body(needed, RequestBody::of_view(request), Rest::Cancel).await
-    }
-
-    /// Creates a call to every member like [`FanOut::begin`].
-    pub fn begin<M: Message>(self, message: &View<M>) -> Result<Calls<M>, Status>
-    where
-        S: Handler<M>,
-    {
-        self.begin_method::<M>(message)
-    }
-
-    /// Creates a call to every member like [`FanOut::begin_method`].
-    pub fn begin_method<M: Method<Request: Payload>>(
-        self,
-        request: &View<M::Request>,
-    ) -> Result<Calls<M>, Status>
-    where
-        S: Handler<M>,
-    {
-        self.0.begin_body(&RequestBody::of_view(request))
+        body: &'a View<M::Request>,
+    ) -> Request<'a, FanOut<S>, M> {
+        self.0.request_of(RequestBody::of_view(body))
     }
 }
 

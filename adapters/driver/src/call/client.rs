@@ -3,23 +3,19 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use bytes::Bytes;
 use chinwag_core::id::NodeId;
+use chinwag_core::rpc::Status;
 use chinwag_core::rpc::channel::MailboxId;
-use chinwag_core::rpc::{Code, Headers, HeadersError, Status};
 
-use crate::call::options::call_options;
-use crate::call::request_body::RequestBody;
-use crate::call::source::{self, Source};
+use crate::call::options::{CallOptions, call_options};
+use crate::call::reply::{Reply, receive};
+use crate::call::request::Request;
+use crate::call::request_body::{Envelope, RequestBody, packed};
+use crate::call::route::Route;
+use crate::call::source::Source;
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::{OutboundRequest, Target};
-use crate::message::answer::ReplyParts;
-use crate::message::archive::Packed;
-use crate::message::attachments::Attachments;
-use crate::message::malformed::Malformed;
-use crate::message::method::{
-    Body, Message, Method, Raw, Received, Streaming, call_fingerprint, stream_fingerprint,
-};
+use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
 use crate::serve::service::{Handler, Service, StreamHandler};
 
 /// A client for the service `S` of one member. It is cheap to create, clone and configure. It holds
@@ -31,18 +27,14 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// `ShopClient(node.client(peer)).price(3)`. That client has a method for each handler. Without it,
 /// use the first row of this table. A *one-way* message gets no reply.
 ///
-/// | case | call | one-way message |
-/// |---|---|---|
-/// | the request is a [`Message`] | [`call`](Self::call) | [`send`](Self::send) |
-/// | the [`Method`] and its request are different types | [`call_method`](Self::call_method) | [`send_method`](Self::send_method) |
-/// | the request is [`Raw`] bytes | [`call_raw`](Self::call_raw) | [`send_method`](Self::send_method) |
-/// | you need headers or attachments for one request | [`request`](Self::request), then [`send`](Request::send) | [`request`](Self::request), then [`send_one_way`](Request::send_one_way) |
-/// | the sender cannot await | | [`one_way`](Self::one_way) |
-/// | the request is a [`View`](crate::View) | [`by_view`](crate::ByView), then as above | the same |
+/// | case | call | one-way message | stream |
+/// |---|---|---|---|
+/// | the request is a [`Message`] | [`call`](Self::call) | [`send`](Self::send) | [`open`](Self::open) |
+/// | the [`Method`] and its request are different types | [`call_method`](Self::call_method) | [`request`](Self::request) | [`request`](Self::request) |
+/// | one request or reply has headers or attachments | [`request`](Self::request) | [`request`](Self::request) | [`request`](Self::request) |
+/// | the sender cannot await | | [`one_way`](Self::one_way) | |
 ///
-/// `Client::send` and `send_method` wait while the receiver is behind. `one_way` and `send_one_way`
-/// queue the message instead, and fail if the queue is full. For a stream, use
-/// [`open`](Self::open), or [`open_with`](Self::open_with) for attachments or a separate `Method`.
+/// If the request is a [`View`](crate::View), call [`by_view`](crate::ByView) first.
 ///
 /// # The connection
 ///
@@ -70,7 +62,7 @@ impl<S> Client<S> {
 }
 
 impl<S: Service> Client<S> {
-    pub(super) const MAILBOX: MailboxId =
+    const MAILBOX: MailboxId =
         if S::HAS_OWN_MAILBOX { MailboxId::of_service(S::NAME) } else { MailboxId::SHARED };
 
     /// Calls the member with `message` and returns the reply. Dropping the future cancels the call,
@@ -104,70 +96,10 @@ impl<S: Service> Client<S> {
         receive::<M>(arrived.body)
     }
 
-    /// Calls like [`Client::call`], for a method whose request is [`Raw`] bytes.
-    ///
-    /// # Errors
-    /// As [`Client::call`].
-    pub async fn call_raw<M: Method<Request = Raw>>(
-        &self,
-        body: impl Into<Raw>,
-    ) -> Result<Received<M::Reply>, Status>
-    where
-        S: Handler<M>,
-    {
-        // Raw bytes are shared, not encoded, so the request holds no scratch buffer.
-        let request = self.packed::<M>(&body.into())?;
-        let arrived = self.target.send(Source::Kept(&request)).await?;
-        receive::<M>(arrived.body)
-    }
-
-    /// Returns a builder for one call that has its own headers or attachments, or that needs those
-    /// of the reply.
-    ///
-    /// ```
-    /// # use chinwag::client::Reply;
-    /// # use chinwag::messages::{Layouts, Message};
-    /// # use chinwag::server::{Handler, Methods};
-    /// # use chinwag::{Client, Context, Service, Status, View};
-    /// # #[derive(rkyv::Archive, rkyv::Serialize)]
-    /// # struct Hello;
-    /// # impl Message for Hello {
-    /// #     type Reply = ();
-    /// #     const NAME: &'static str = "hello";
-    /// #     const LAYOUTS: Layouts = Layouts::NONE;
-    /// # }
-    /// # struct Greeter;
-    /// # impl Service for Greeter {
-    /// #     const NAME: &'static str = "greeter";
-    /// #     fn methods(_: &mut Methods<Self>) {}
-    /// # }
-    /// # impl Handler<Hello> for Greeter {
-    /// #     async fn handle(&self, _: &Context, _: View<Hello>) -> Result<(), Status> { Ok(()) }
-    /// # }
-    /// # async fn example(greeter: Client<Greeter>) -> Result<(), Box<dyn std::error::Error>> {
-    /// let reply = greeter.request::<Hello>(&Hello).header("token", b"secret")?.send().await?;
-    /// let cost = reply.headers.get("cost");
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn request<'a, M: Method>(&'a self, body: &'a M::Request) -> Request<'a, S, M>
-    where
-        S: Handler<M>,
-    {
-        self.request_of(RequestBody::Value(body))
-    }
-
-    pub(super) fn request_of<'a, M: Method>(
-        &'a self,
-        body: RequestBody<'a, M>,
-    ) -> Request<'a, S, M> {
-        Request {
-            client: self,
-            body,
-            headers: self.target.options.headers.clone(),
-            attachments: Vec::new(),
-            method: PhantomData,
-        }
+    /// Returns a builder for one call, one-way message or stream of any [`Method`]. It can add
+    /// headers and attachments, and returns those of the reply.
+    pub fn request<'a, M: Method>(&'a self, body: &'a M::Request) -> Request<'a, Self, M> {
+        Request::new(self, body)
     }
 
     /// Sends a one-way message, which gets no reply. Waits while the receiver has no capacity, and
@@ -216,17 +148,6 @@ impl<S: Service> Client<S> {
         S: Handler<M>,
     {
         self.target.send_one_way(Self::MAILBOX, self.outbound::<M>(message)?).await
-    }
-
-    /// Sends like [`Client::send`], but accepts any [`Method`].
-    ///
-    /// # Errors
-    /// As [`Client::send`].
-    pub async fn send_method<M: Method>(&self, request: &M::Request) -> Result<(), Status>
-    where
-        S: Handler<M>,
-    {
-        self.target.send_one_way(Self::MAILBOX, self.outbound::<M>(request)?).await
     }
 
     /// Sends like [`Client::send`], but never waits: the message is queued until its receiver has
@@ -300,76 +221,40 @@ impl<S: Service> Client<S> {
     where
         S: StreamHandler<M>,
     {
-        self.open_with::<M>(request, &[]).await
+        self.request::<M>(request).open().await
     }
 
-    /// Opens a call like [`Client::open`], but accepts any [`Streaming`] method, and sends
-    /// `attachments` (raw bytes) with the request.
-    ///
-    /// # Errors
-    /// As [`Client::open`].
-    pub async fn open_with<M: Streaming>(
-        &self,
-        request: &M::Request,
-        attachments: &[Bytes],
-    ) -> Result<StreamCall<M>, Status>
-    where
-        S: StreamHandler<M>,
-    {
-        self.__open_as(S::NAME, request, attachments).await
-    }
-
-    /// [`Client::call_method`] for the service with the name `service`, whatever its type.
-    #[doc(hidden)]
-    pub async fn __call_as<M: Method>(
-        &self,
-        service: &'static str,
-        request: &M::Request,
-    ) -> Result<Received<M::Reply>, Status> {
-        let mut outbound = OutboundRequest { service, ..self.packed::<M>(request)? };
-        let arrived = self.target.send(Source::own(&mut outbound, request)).await?;
-        receive::<M>(arrived.body)
-    }
-
-    /// [`Client::open_with`] for the service with the name `service`, whatever its type.
-    #[doc(hidden)]
-    pub async fn __open_as<M: Streaming>(
-        &self,
-        service: &'static str,
-        request: &M::Request,
-        attachments: &[Bytes],
-    ) -> Result<StreamCall<M>, Status> {
-        self.open_body(service, RequestBody::Value(request), attachments).await
+    /// Returns the mailbox of the service that `envelope` is addressed to.
+    #[inline]
+    pub(super) fn mailbox(envelope: &Envelope) -> MailboxId {
+        match envelope.service {
+            Some(name) if S::HAS_OWN_MAILBOX => MailboxId::of_service(name),
+            _ => Self::MAILBOX,
+        }
     }
 
     pub(super) async fn open_body<M: Streaming>(
         &self,
-        service: &'static str,
         request: RequestBody<'_, M>,
-        attachments: &[Bytes],
+        envelope: Envelope,
     ) -> Result<StreamCall<M>, Status> {
         if !M::IS_SUBSCRIPTION {
-            return self.open_stream(service, request, attachments).await;
+            return self.open_stream(request, envelope).await;
         }
         let client = Self::new(self.target.for_subscription());
-        client.target.subscribe(client.open_stream(service, request, attachments)).await
+        client.target.subscribe(client.open_stream(request, envelope)).await
     }
 
     async fn open_stream<M: Streaming>(
         &self,
-        service: &'static str,
         request: RequestBody<'_, M>,
-        attachments: &[Bytes],
+        envelope: Envelope,
     ) -> Result<StreamCall<M>, Status> {
         self.target.admit_stream().await?;
-        let outbound = request.outbound::<S>(self.target.options.headers.clone())?;
-        let fingerprint = stream_fingerprint::<M>();
-        let attachments = attachments.to_vec().into();
-        let opened = stream_call::open(
-            &self.target,
-            OutboundRequest { service, fingerprint, attachments, ..outbound },
-            None,
-        );
+
+        let mut outbound = request.outbound::<S>(envelope)?;
+        outbound.fingerprint = stream_fingerprint::<M>();
+        let opened = stream_call::open(&self.target, outbound, None);
         if opened.is_err() {
             self.target.shared.node.quick_calls.extend().await;
         }
@@ -377,155 +262,43 @@ impl<S: Service> Client<S> {
     }
 
     #[inline(always)]
-    pub(crate) fn outbound<M: Method>(&self, body: &M::Request) -> Result<OutboundRequest, Status> {
-        outbound::<S, M>(body, self.target.options.headers.clone())
+    fn outbound<M: Method>(&self, body: &M::Request) -> Result<OutboundRequest, Status> {
+        let mut request = self.packed::<M>(body)?;
+        request.body.prepare_to_store();
+        Ok(request)
     }
 
     #[inline(always)]
     fn packed<M: Method>(&self, body: &M::Request) -> Result<OutboundRequest, Status> {
-        packed::<S, M>(body, self.target.options.headers.clone())
+        packed::<S, M>(body, Envelope::of(&self.target.options))
     }
 }
 
-/// A builder for one call with its own headers and attachments; see [`Client::request`].
-#[must_use = "nothing is sent before `send`"]
-pub struct Request<'a, S, M: Method> {
-    client: &'a Client<S>,
-    body: RequestBody<'a, M>,
-    headers: Headers,
-    attachments: Vec<Bytes>,
-    method: PhantomData<fn(M)>,
-}
+impl<S: Service> Route for Client<S> {
+    type Service = S;
 
-impl<S: Handler<M>, M: Method> Request<'_, S, M> {
-    /// Adds a header to this call, after the client's headers.
-    ///
-    /// # Errors
-    /// As [`Client::header`].
-    pub fn header(mut self, key: &str, value: &[u8]) -> Result<Self, HeadersError> {
-        self.headers.push(key, value)?;
-        Ok(self)
+    fn options(&self) -> &CallOptions {
+        &self.target.options
     }
 
-    /// Sets a header of this call, and replaces an earlier value of `key`, also the client's.
-    ///
-    /// # Errors
-    /// As [`Client::set_header`].
-    pub fn set_header(mut self, key: &str, value: &[u8]) -> Result<Self, HeadersError> {
-        self.headers.set(key, value)?;
-        Ok(self)
+    async fn route<M: Method>(&self, request: Request<'_, Self, M>) -> Result<Reply<M>, Status>
+    where
+        S: Handler<M>,
+    {
+        let mut outbound = request.body.packed::<S>(request.envelope)?;
+        let arrived = self.target.send(Source::own(&mut outbound, request.body.encoder())).await?;
+        Reply::receive(arrived)
     }
 
-    /// Adds an attachment: raw bytes that travel with the request and are not copied into or out of
-    /// its body. A request may have at most
-    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX) attachments. Their bytes
-    /// count towards the size of the message.
-    ///
-    /// Outside the kernel, a large attachment reaches its handler without a copy, and a large field
-    /// of a typed message with one. Encryption adds four copies to either, three of them inside
-    /// rustls.
-    ///
-    /// A request or reply of up to 32 KiB is copied once more on arrival, so that one read can
-    /// bring several. Above 8 KiB, the copy has a buffer of its own, so keeping it holds no other
-    /// message.
-    pub fn attach(mut self, bytes: impl Into<Bytes>) -> Self {
-        self.attachments.push(bytes.into());
-        self
+    fn route_body<M: Method>(
+        &self,
+        body: &M::Request,
+    ) -> impl Future<Output = Result<Received<M::Reply>, Status>> + Send
+    where
+        S: Handler<M>,
+    {
+        self.call_method::<M>(body)
     }
-
-    /// Makes the call as [`Client::call`] does, and returns the reply with its headers and
-    /// attachments.
-    ///
-    /// # Errors
-    /// As [`Client::call`].
-    pub async fn send(self) -> Result<Reply<M>, Status> {
-        let mut outbound = self.attached(self.body.packed::<S>(self.headers.clone())?);
-        let ReplyParts { headers, body, attachments } =
-            self.client.target.send(Source::own(&mut outbound, self.body.encoder())).await?;
-        Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
-    }
-
-    /// Queues the request as a one-way message, which gets no reply, as [`Client::one_way`] does.
-    ///
-    /// # Errors
-    /// As [`Client::one_way`].
-    pub fn send_one_way(self) -> Result<(), Status> {
-        let outbound = self.attached(self.body.outbound::<S>(self.headers.clone())?);
-        self.client.target.one_way(Client::<S>::MAILBOX, outbound)
-    }
-
-    fn attached(&self, outbound: OutboundRequest) -> OutboundRequest {
-        OutboundRequest { attachments: self.attachments.clone().into(), ..outbound }
-    }
-}
-
-/// The reply to a call, with its headers and attachments.
-#[derive(Clone)]
-#[non_exhaustive]
-pub struct Reply<M: Method> {
-    /// The headers that the handler set with [`Context::set_header`](crate::Context::set_header).
-    pub headers: Headers,
-    /// The raw bytes that the handler added with [`Context::attach`](crate::Context::attach).
-    pub attachments: Vec<Bytes>,
-    /// The value that the handler returned.
-    pub body: Received<M::Reply>,
-}
-
-impl<M: Method> fmt::Debug for Reply<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reply").field("headers", &self.headers).finish_non_exhaustive()
-    }
-}
-
-/// Encodes `body` into a request for the method `M` of the service `S`. Unlike the result of
-/// `packed`, the request does not hold the encoder's scratch buffer, so it can be stored.
-#[inline(always)]
-pub(crate) fn outbound<S: Service, M: Method>(
-    body: &M::Request,
-    headers: Headers,
-) -> Result<OutboundRequest, Status> {
-    let mut request = packed::<S, M>(body, headers)?;
-    request.body.prepare_to_store();
-    Ok(request)
-}
-
-/// Encodes `body` into a request for the method `M` of the service `S`. The request may still hold
-/// the encoder's scratch buffer, so use it only in a [`Source`] whose call is polled at once.
-#[cfg_attr(not(debug_assertions), inline(always))]
-pub(super) fn packed<S: Service, M: Method>(
-    body: &M::Request,
-    headers: Headers,
-) -> Result<OutboundRequest, Status> {
-    Ok(addressed::<S, M>(source::encode::<M>(body)?, headers))
-}
-
-/// Returns the request with the encoded `body` for the method `M` of the service `S`.
-#[cfg_attr(not(debug_assertions), inline(always))]
-pub(super) fn addressed<S: Service, M: Method>(body: Packed, headers: Headers) -> OutboundRequest {
-    OutboundRequest {
-        body,
-        service: S::NAME,
-        method: M::NAME,
-        fingerprint: call_fingerprint::<M>(),
-        headers,
-        attachments: Attachments::NONE,
-        is_isolated: S::IS_ISOLATED,
-    }
-}
-
-/// Converts the bytes of a reply to the reply type of `M`. Fails with `Code::Internal` if they are
-/// malformed.
-#[inline]
-pub(crate) fn receive<M: Method>(body: Bytes) -> Result<Received<M::Reply>, Status> {
-    match M::Reply::receive(body) {
-        Ok(reply) => Ok(reply),
-        Err(error) => Err(malformed_reply(&error)),
-    }
-}
-
-#[cold]
-fn malformed_reply(error: &Malformed) -> Status {
-    Status::new(Code::Internal, format!("{error} (the reply)"))
 }
 
 impl<S> Clone for Client<S> {

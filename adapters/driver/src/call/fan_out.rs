@@ -13,8 +13,9 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::Status;
 
 use crate::base::runtime::BoxFuture;
-use crate::call::client::receive;
 use crate::call::options::call_options;
+use crate::call::reply::Reply;
+use crate::call::request::Request;
 use crate::call::request_body::RequestBody;
 use crate::call::target::{OutboundRequest, Target};
 use crate::life::owned_task::OwnedTask;
@@ -169,7 +170,7 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
-        self.first_body::<M>(needed, RequestBody::Value(message), Rest::Finish).await
+        self.first(needed, self.request::<M>(message), Rest::Finish, |reply| reply.body).await
     }
 
     /// Calls like [`FanOut::first_and_finish_rest`], but cancels the other calls. It suits reads: a
@@ -185,52 +186,42 @@ impl<S: Service> FanOut<S> {
     where
         S: Handler<M>,
     {
-        self.first_body::<M>(needed, RequestBody::Value(message), Rest::Cancel).await
+        self.first(needed, self.request::<M>(message), Rest::Cancel, |reply| reply.body).await
     }
 
-    /// Calls like [`FanOut::first_and_finish_rest`], but accepts any [`Method`].
-    ///
-    /// # Errors
-    /// As [`FanOut::first_and_finish_rest`].
-    pub async fn first_and_finish_rest_method<M: Method>(
-        &self,
-        needed: usize,
-        request: &M::Request,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
-    where
-        S: Handler<M>,
-    {
-        self.first_body(needed, RequestBody::Value(request), Rest::Finish).await
+    /// Returns a builder for one fan-out of any [`Method`]. It can add headers and attachments, and
+    /// returns those of the replies. Its [`begin`](Request::begin) gives the replies one by one.
+    pub fn request<'a, M: Method>(&'a self, body: &'a M::Request) -> Request<'a, Self, M> {
+        self.request_of(RequestBody::Value(body))
     }
 
-    /// Calls like [`FanOut::first_and_cancel_rest`], but accepts any [`Method`].
-    ///
-    /// # Errors
-    /// As [`FanOut::first_and_finish_rest`].
-    pub async fn first_and_cancel_rest_method<M: Method>(
-        &self,
-        needed: usize,
-        request: &M::Request,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>>
-    where
-        S: Handler<M>,
-    {
-        self.first_body(needed, RequestBody::Value(request), Rest::Cancel).await
+    pub(super) fn request_of<'a, M: Method>(
+        &'a self,
+        body: RequestBody<'a, M>,
+    ) -> Request<'a, Self, M> {
+        Request::of(self, &self.target.options, body)
     }
 
-    pub(super) async fn first_body<M: Method>(
+    /// Calls every member, and returns the part that `keep` selects of the first `needed` replies.
+    pub(super) async fn first<M: Method, R>(
         &self,
         needed: usize,
-        request: RequestBody<'_, M>,
+        request: Request<'_, Self, M>,
         rest: Rest,
-    ) -> Result<Vec<(NodeId, Received<M::Reply>)>, FanOutError<M>> {
+        keep: impl Fn(Reply<M>) -> R,
+    ) -> Result<Vec<(NodeId, R)>, FanOutError<M, R>> {
         // This function can return without waiting, for example if `needed` is 0. Yield now and
         // then, so that a loop of such fan-outs does not block the thread.
         self.target.shared.node.life.quick_results.extend().await;
 
-        let members = self.members.len();
-        let mut error = FanOutError { needed, answered: Vec::new(), failures: Vec::new(), members };
-        let mut calls = match self.begin_body(&request) {
+        let mut error = FanOutError {
+            needed,
+            answered: Vec::new(),
+            failures: Vec::new(),
+            members: self.members.len(),
+            method: PhantomData,
+        };
+        let mut calls = match self.begin_calls(request) {
             Ok(calls) => calls,
             Err(status) => {
                 error.failures =
@@ -242,7 +233,7 @@ impl<S: Service> FanOut<S> {
         // Wait until enough replies have arrived, or too few calls are open to bring them.
         while error.answered.len() < needed && error.answered.len() + calls.open() >= needed {
             match calls.next().await {
-                Some((member, Ok(reply))) => error.answered.push((member, reply)),
+                Some((member, Ok(reply))) => error.answered.push((member, keep(reply))),
                 Some((member, Err(status))) => error.failures.push((member, status)),
                 None => break,
             }
@@ -254,40 +245,16 @@ impl<S: Service> FanOut<S> {
         if error.answered.len() >= needed { Ok(error.answered) } else { Err(error) }
     }
 
-    /// Creates a call to every member and returns the set of calls. The caller then reads the
-    /// replies one by one, and can add further members. The calls start when the set is first
-    /// polled or is detached.
-    ///
-    /// # Errors
-    /// A [`Status`] if the message could not be encoded. No member is called then.
-    pub fn begin<M: Message>(&self, message: &M) -> Result<Calls<M>, Status>
-    where
-        S: Handler<M>,
-    {
-        self.begin_method::<M>(message)
-    }
-
-    /// Creates calls like [`FanOut::begin`], but accepts any [`Method`].
-    ///
-    /// # Errors
-    /// As [`FanOut::begin`].
-    pub fn begin_method<M: Method>(&self, request: &M::Request) -> Result<Calls<M>, Status>
-    where
-        S: Handler<M>,
-    {
-        self.begin_body(&RequestBody::Value(request))
-    }
-
-    pub(super) fn begin_body<M: Method>(
+    pub(super) fn begin_calls<M: Method>(
         &self,
-        request: &RequestBody<'_, M>,
+        request: Request<'_, Self, M>,
     ) -> Result<Calls<M>, Status> {
         let mut target = self.target.clone();
         if let Some(deadline) = target.deadline(target.shared.node.runtime.now().mono) {
             // All calls share one deadline, including calls that are added later.
             target.end_all_at(Some(deadline));
         }
-        let mut outbound = request.outbound::<S>(target.options.headers.clone())?;
+        let mut outbound = request.body.outbound::<S>(request.envelope)?;
         outbound.prepare_for_queue(&target.shared);
         let open = Vec::new();
         let is_detached = Arc::default();
@@ -298,12 +265,12 @@ impl<S: Service> FanOut<S> {
 }
 
 /// The result of one call of a fan-out: the member's id, and its reply or error.
-pub type Answer<M> = (NodeId, Result<Received<<M as Method>::Reply>, Status>);
+pub type Answer<M> = (NodeId, Result<Reply<M>, Status>);
 
 type Open = (NodeId, BoxFuture<Result<ReplyParts, Status>>);
 
-/// The open calls of a fan-out, which send one message to several members. Dropping it cancels
-/// them.
+/// The open calls of a fan-out, from [`Request::begin`]. They send one request to several members.
+/// Dropping it cancels them.
 ///
 /// Each wake-up polls all open calls. That suits tens of members, but not thousands.
 pub struct Calls<M> {
@@ -317,7 +284,7 @@ pub struct Calls<M> {
 }
 
 impl<M: Method> Calls<M> {
-    /// Adds a call to `member`, with the same message and deadline. The call starts when
+    /// Adds a call to `member`, with the same request and deadline. The call starts when
     /// [`Calls::next`] is next awaited.
     pub fn add(&mut self, member: impl Into<NodeId>) {
         let member = member.into();
@@ -363,7 +330,7 @@ impl<M: Method> Calls<M> {
         // Preserve the order (no `swap_remove`), so that the order of two results that are ready
         // together does not depend on which calls ended earlier.
         let (member, _) = self.open.remove(place);
-        Poll::Ready(Some((member, result.and_then(|arrived| receive::<M>(arrived.body)))))
+        Poll::Ready(Some((member, result.and_then(Reply::receive))))
     }
 
     /// Lets the open calls run to their end in background tasks, including calls that have not
@@ -399,23 +366,26 @@ impl<S> fmt::Debug for FanOut<S> {
 /// carries the first [typed error](Status::app_error) among the failures, other than the leases'
 /// `NotHolder`, which would make the caller repeat the write. Its text lists the failed members, or
 /// says that there were too few.
+///
+/// `R` is the form of the replies: their bodies, or a whole [`Reply`] after [`FanOut::request`].
 #[non_exhaustive]
-pub struct FanOutError<M: Method> {
+pub struct FanOutError<M: Method, R = Received<<M as Method>::Reply>> {
     /// The number of successful replies that were needed.
     pub needed: usize,
     /// The members that replied successfully, with their replies, in order of arrival. There are
     /// fewer than `needed`.
-    pub answered: Vec<(NodeId, Received<M::Reply>)>,
+    pub answered: Vec<(NodeId, R)>,
     /// The members whose calls failed, with their errors. Calls that were still open when the
     /// fan-out gave up are not listed.
     pub failures: Vec<(NodeId, Status)>,
     /// The number of members that the fan-out was given.
     members: usize,
+    method: PhantomData<fn() -> M>,
 }
 
-impl<M: Method> fmt::Display for FanOutError<M> {
+impl<M: Method, R> fmt::Display for FanOutError<M, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { needed, answered, failures, members } = self;
+        let Self { needed, answered, failures, members, .. } = self;
         write!(f, "{} of {needed} needed answers, {} failures", answered.len(), failures.len())?;
         if members < needed {
             write!(f, "; there were too few members: {members}")?;
@@ -427,7 +397,7 @@ impl<M: Method> fmt::Display for FanOutError<M> {
     }
 }
 
-impl<M: Method> fmt::Debug for FanOutError<M> {
+impl<M: Method, R> fmt::Debug for FanOutError<M, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let answered: Vec<NodeId> = self.answered.iter().map(|&(member, _)| member).collect();
         f.debug_struct("FanOutError")
@@ -439,7 +409,7 @@ impl<M: Method> fmt::Debug for FanOutError<M> {
     }
 }
 
-impl<M: Method> std::error::Error for FanOutError<M> {
+impl<M: Method, R> std::error::Error for FanOutError<M, R> {
     /// Returns the status of the first call that failed.
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         self.failures.first().map(|(_, status)| status as _)

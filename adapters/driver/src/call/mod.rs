@@ -16,6 +16,8 @@ mod one_way;
 pub(crate) mod options;
 mod presumed_dead;
 mod refusal;
+pub(crate) mod reply;
+pub(crate) mod request;
 mod request_body;
 pub(crate) mod route;
 mod sending;

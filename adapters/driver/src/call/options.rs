@@ -10,9 +10,9 @@ use crate::stats::trace::{Parent, TraceContext};
 
 /// The time limits, the headers, the class and the parent span of calls.
 ///
-/// [`Client`](crate::Client), [`Balanced`](crate::Balanced) and [`FanOut`](crate::client::FanOut)
-/// accept all options at once through `with_options`. They also have a method of the same name for
-/// each option except [`urgent`](Self::urgent).
+/// [`Client`](crate::Client), [`Balanced`](crate::Balanced), [`FanOut`](crate::client::FanOut) and
+/// the client of a slot accept all options at once through `with_options`. They also have a method
+/// of the same name for each option except [`urgent`](Self::urgent).
 ///
 /// ```
 /// # use std::time::Duration;
@@ -158,9 +158,10 @@ impl CallOptions {
     }
 
     /// Returns `new`, but with the earlier of the two deadlines, and with the parent span of `self`
-    /// if `new` has none. This keeps a handler's client from losing the deadline and span that it
-    /// inherited.
-    pub(crate) fn replaced_by(&self, new: Self) -> Self {
+    /// if `new` has none. A client's `with_options` does this, so that a handler's client keeps the
+    /// deadline and span that it inherited.
+    #[must_use]
+    pub fn replaced_by(&self, new: Self) -> Self {
         let deadline = earliest(self.deadline, new.deadline);
         let trace = new.trace.map(|parent| self.parent_of(parent.context()));
         Self { deadline, trace: trace.or_else(|| self.trace.clone()), ..new }

@@ -15,9 +15,9 @@ use chinwag_core::time::Instant;
 use crate::base::runtime::BoxFuture;
 use crate::base::sync::lock;
 use crate::call::balanced::Asked;
-use crate::call::client::{Reply, receive};
 use crate::call::observed::CallName;
 use crate::call::options::Timeout;
+use crate::call::reply::Reply;
 use crate::call::subscription::Subscription;
 use crate::call::target::{OutboundRequest, Streams, Target};
 use crate::link::call::Call;
@@ -27,7 +27,7 @@ use crate::link::state::ports::Port;
 use crate::link::stream_halves::{Chunk, DeadlineOrigin, End, Incoming, Outgoing};
 use crate::link::streams::RemoteEnd;
 use crate::link::subscriptions::{KeyRoute, OpenSubscription};
-use crate::message::answer::{ReplyParts, Response};
+use crate::message::answer::Response;
 use crate::message::method::{Method, Raw, Received, Streaming};
 use crate::serve::shared::SharedRef;
 use crate::stats::interceptor::Entered;
@@ -208,8 +208,7 @@ impl<M: Streaming> CallReader<M> {
             Box::pin(subscription.delay()).await;
         }
 
-        let ReplyParts { headers, attachments, body } = parts?;
-        Ok(Reply { headers, attachments: attachments.into(), body: receive::<M>(body)? })
+        Reply::receive(parts?)
     }
 
     /// Polls for the next chunk. Delays the end of a subscription that has only just begun.

@@ -13,6 +13,11 @@ pub(crate) struct Attachments(Option<Box<Vec<Bytes>>>);
 impl Attachments {
     pub(crate) const NONE: Self = Self(None);
 
+    /// Adds `bytes` as the last attachment.
+    pub(crate) fn push(&mut self, bytes: Bytes) {
+        self.0.get_or_insert_default().push(bytes);
+    }
+
     /// Returns the total length of all attachments, in bytes.
     #[inline]
     pub(crate) fn bytes_len(&self) -> usize {

@@ -42,8 +42,8 @@ impl From<EncodeError> for Status {
 }
 
 /// The code is `AppError`, whatever the codes of the calls, because some of them may have run.
-impl<M: Method> From<FanOutError<M>> for Status {
-    fn from(error: FanOutError<M>) -> Self {
+impl<M: Method, R> From<FanOutError<M, R>> for Status {
+    fn from(error: FanOutError<M, R>) -> Self {
         let typed = error.failures.iter().find_map(|(_, status)| typed_error_to_pass_on(status));
         Self::new(Code::AppError, error.to_string()).with_headers(typed.unwrap_or_default())
     }

@@ -114,7 +114,7 @@ async fn open(shared: &Arc<Shared>, member: NodeId) -> Result<StreamCall<Follow>
     // A drained node still needs its view, and holds back all calls that are not nested.
     target.depth = shared.node.life.leave.has_reached(Phase::Drained).into();
     let client = Client::<Guests>::new(target).without_timeout();
-    client.open_with::<Follow>(&Vec::new().into(), &[]).await.map_err(SourceError::Call)
+    client.request::<Follow>(&Vec::new().into()).open().await.map_err(SourceError::Call)
 }
 
 pub(super) async fn next_chunk(stream: &mut StreamCall<Follow>) -> Result<Bytes, SourceError> {

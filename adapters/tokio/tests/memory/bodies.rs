@@ -56,8 +56,8 @@ fn a_call_that_waits_for_its_answer_holds_no_copy_of_its_request() {
     });
 }
 
-/// Returns the bytes that each of many open calls of `call_raw` to the node `to` holds. They all
-/// share one body of `len` bytes.
+/// Returns the bytes that each of many open calls with raw bytes to the node `to` holds. They
+/// all share one body of `len` bytes.
 async fn held_by_a_raw_call(to: u64, len: usize) -> usize {
     const COUNT: usize = 500;
 
@@ -71,7 +71,7 @@ async fn held_by_a_raw_call(to: u64, len: usize) -> usize {
     for count in 1..=COUNT {
         let client = one.client::<Flow>(to).without_timeout();
         let body = body.clone();
-        tokio::spawn(async move { client.call_raw::<Discard>(body).await.map(drop) });
+        tokio::spawn(async move { client.call_method::<Discard>(&body).await.map(drop) });
         flow.held.reaches(count).await;
     }
     let held = ALLOCATED.current_usage().saturating_sub(before);

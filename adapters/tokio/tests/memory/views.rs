@@ -111,7 +111,7 @@ fn requests_from_a_kept_view_allocate_no_copy() {
             for _ in 0..COUNT {
                 begin(client.by_view().call(kept)).await;
                 begin(balanced.by_view().call(kept)).await;
-                fan_out.by_view().begin(kept).expect("begun").detach();
+                fan_out.by_view().request::<Text>(kept).begin().expect("begun").detach();
                 client.by_view().one_way(kept).expect("accepted");
             }
         });

@@ -69,7 +69,7 @@ async fn unary(client: &Client<Work>, number: u64) -> Result<(), Status> {
 async fn blob(client: &Client<Work>, number: u64) -> Result<(), Status> {
     let mut bytes = number.to_le_bytes().to_vec();
     bytes.resize(LONG, 7);
-    let reply = client.call_raw::<Blob>(bytes.clone()).await?;
+    let reply = client.call_method::<Blob>(&bytes.clone().into()).await?;
     assert_eq!(reply, bytes);
     Ok(())
 }

@@ -176,7 +176,7 @@ fn many_large_calls_at_once_wait_for_room() {
             let client = client.clone();
             tokio::spawn(async move {
                 for _ in 0..4 {
-                    let reply = client.call_raw::<Blob>(vec![7; 1 << 20]).await?;
+                    let reply = client.call_method::<Blob>(&vec![7; 1 << 20].into()).await?;
                     assert_eq!(reply.len(), 1 << 20);
                 }
                 Ok::<_, Status>(())

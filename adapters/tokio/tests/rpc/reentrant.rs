@@ -292,7 +292,7 @@ fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
             for round in 0..20 {
                 let request = if round % 4 == 3 { Raw::default() } else { Raw(vec![1].into()) };
                 let client = owning(&one, peer);
-                let mut echo = client.open_with::<Echo>(&request, &[]).await.expect("open");
+                let mut echo = client.request::<Echo>(&request).open().await.expect("open");
                 let given_up = round % 2 == 1;
                 for _ in 0..20 {
                     let chunk = Raw(nodes.bytes(60_000));
@@ -313,7 +313,7 @@ fn owners_of_chunks_are_dropped_where_nothing_is_locked() {
             let mut open = Vec::new();
             for _ in 0..20 {
                 let request = Raw(vec![1].into());
-                let call = owning(&one, 2).open_with::<Echo>(&request, &[]).await;
+                let call = owning(&one, 2).request::<Echo>(&request).open().await;
                 let mut echo = call.expect("open");
                 echo.send(&Raw(nodes.bytes(60_000))).await.expect("sent");
                 open.push(echo);
@@ -399,7 +399,7 @@ fn wakers_are_cloned_dropped_and_woken_where_nothing_is_locked() {
                 let body = Raw(vec![1; 100_000].into());
                 poked(&nodes, client.request::<Blob>(&body).send()).await.expect("answered");
                 let request = Raw(vec![1].into());
-                let open = client.open_with::<Echo>(&request, &[]);
+                let open = client.request::<Echo>(&request).open();
                 let mut echo = poked(&nodes, open).await.expect("open");
                 for _ in 0..5 {
                     poked(&nodes, echo.send(&body_of(60_000))).await.expect("sent");
@@ -407,7 +407,7 @@ fn wakers_are_cloned_dropped_and_woken_where_nothing_is_locked() {
                 }
                 poked(&nodes, echo.reply()).await.expect("answered");
                 // Cancel a read and several sends while they wait.
-                let mut idle = client.open_with::<Echo>(&Raw::default(), &[]).await.expect("open");
+                let mut idle = client.request::<Echo>(&Raw::default()).open().await.expect("open");
                 let wait = Duration::from_millis(1);
                 drop(tokio::time::timeout(wait, poked(&nodes, idle.next())).await);
                 for _ in 0..6 {

@@ -190,7 +190,8 @@ async fn lost_answers(leaver: Leaver) -> usize {
     node.wait_for(|view| view.live() == 2, PATIENCE).await.expect("it joins");
 
     let client = node.client::<Large>(1).timeout(PATIENCE);
-    let calls = join_all((0..CALLS).map(|_| client.call_raw::<Get>(Bytes::new())));
+    let empty = Raw::default();
+    let calls = join_all((0..CALLS).map(|_| client.call_method::<Get>(&empty)));
     let leave = async {
         all_requests.await.expect("the requests arrive");
         if leaver == Leaver::Caller {
@@ -238,7 +239,7 @@ async fn one_way_messages_arrive_beyond_their_window() {
     let client = node.client::<Large>(1).timeout(PATIENCE);
     let message = Raw(ANSWER[..8_000].into());
     for _ in 0..COUNT {
-        client.send_method::<Get>(&message).await.expect("it is sent");
+        client.request::<Get>(&message).wait_and_send_one_way().await.expect("it is sent");
     }
     client.flush().await.expect("all are confirmed");
     join(driver).await;

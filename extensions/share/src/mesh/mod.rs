@@ -192,7 +192,7 @@ mod tests {
             (node.client(1), node.epoch(), Some(1), Code::Cancelled),
         ] {
             let open = Open { reader: node.epoch(), source, resumes };
-            let mut call = client.open_with::<Attach<Entries>>(&open, &[]).await?;
+            let mut call = client.request::<Attach<Entries>>(&open).open().await?;
             assert_eq!(
                 call.next().await.and_then(Result::err).map(|status| status.code),
                 Some(code)

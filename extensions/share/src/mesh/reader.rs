@@ -131,7 +131,7 @@ impl<P: Protocol> Reader<'_, P> {
             (node.client::<Server<P>>(source.id).without_timeout(), open)
         };
 
-        let mut call = client.open_with::<Attach<P>>(&open, &[]).await?;
+        let mut call = client.request::<Attach<P>>(&open).open().await?;
         let empty = || Status::new(Code::Internal, "the stream has ended before its first chunk");
         call.next().await.ok_or_else(empty)??;
         Ok(call)

@@ -292,12 +292,15 @@ async fn a_shard_continues_on_its_files_and_answers_the_calls_of_the_release() {
     let [service, key, value] = call[..] else { panic!("{call:?}") };
     assert_eq!(Named::<History, Shards>::NAME, service);
     let value = Vec::from_iter(value.split(' ').map(|byte| byte.parse().expect("a byte")));
-    let client = replicas[0].0.client::<Named<History, Shards>>(2).timeout(PATIENCE);
+    let client = replicas[0].0.client::<crate::shards::AnyService>(2).timeout(PATIENCE);
     let client = client.header(key, &value).expect("it fits");
     let answer = client
-        .__call_as::<Probe>(Named::<History, Shards>::NAME, &Cbor::new(()))
+        .request::<Probe>(&Cbor::new(()))
+        .service_name(Named::<History, Shards>::NAME)
+        .send()
         .await
-        .expect("answered");
+        .expect("answered")
+        .body;
     let recorded: ProbeAnswer = decoded("cf7fada8", "standing.cbor");
     assert_eq!(answer.group(), Some(recorded.group().expect("the id of the group")));
 }

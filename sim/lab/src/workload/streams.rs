@@ -324,7 +324,7 @@ impl User {
         let begun = node.now().mono;
         let pauses = self.pauses_so_far();
 
-        let (mut outgoing, mut reader) = client.open_with::<M>(talk, &[]).await?.split();
+        let (mut outgoing, mut reader) = client.request::<M>(talk).open().await?.split();
         let mut pieces = Pieces::new(&self.ledger, talk.id, talk.out);
         let takes = take_all(node, &mut reader, talk, u32::MAX, &mut pieces);
         let ((), taken) = join(send_all(&mut outgoing, talk, talk.into), takes).await;

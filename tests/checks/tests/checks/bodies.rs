@@ -80,10 +80,11 @@ async fn every_kind_of_call_takes_every_codec() {
 
     let all = one.fan_out::<Mirror>([2, 3]);
     let answers = all
-        .first_and_cancel_rest_method::<MirrorProto>(2, &list.clone().into())
+        .request::<MirrorProto>(&list.clone().into())
+        .first_and_cancel_rest(2)
         .await
         .expect("both");
-    assert_eq!(answers.iter().map(|(_, list)| &**list).collect::<Vec<_>>(), [&list, &list]);
+    assert_eq!(answers.iter().map(|(_, reply)| &*reply.body).collect::<Vec<_>>(), [&list, &list]);
 
     let mut call = mirror.repeat(&2.into()).await.expect("opened");
     call.send(&"ab".to_owned().into()).await.expect("sent");

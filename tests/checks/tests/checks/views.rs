@@ -126,8 +126,9 @@ async fn general_clients_send_views() {
     let both = one.fan_out::<Shop>([1, 2]);
     let answers = both.by_view().first_and_cancel_rest(2, &view(7)).await.expect("answered");
     assert_eq!(Vec::from_iter(answers.iter().map(|(_, count)| count.to_native())), [7, 7]);
-    let mut calls = both.by_view().begin(&view(8)).expect("begun");
-    assert_eq!(number(calls.next().await.expect("one is open").1), 8);
+    let mut calls = both.by_view().request::<Order>(&view(8)).begin().expect("begun");
+    let (_, reply) = calls.next().await.expect("one is open");
+    assert_eq!(number(reply.map(|reply| reply.body)), 8);
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
     let client = cluster.nodes[0].client::<Echo>(2);
     let calls = tokio::spawn(async move {
         loop {
-            let _ = client.call_raw::<Back>(b"hello".to_vec()).await;
+            let _ = client.call_method::<Back>(&b"hello".to_vec().into()).await;
             sleep(Duration::from_millis(20)).await;
         }
     });

@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
-use bytes::Bytes;
 use chinwag_core::drain::Phase;
 use chinwag_core::rpc::Status;
 use chinwag_core::select::{NodeSelector, Rendezvous};
@@ -34,10 +33,12 @@ use self::steps::next_member;
 use crate::balance::balancer::Outcome;
 use crate::base::limits::RETRY_ATTEMPTS_DEFAULT;
 use crate::base::runtime::{Alarm, BoxFuture};
-use crate::call::client::receive;
 use crate::call::group::Group;
-use crate::call::options::call_options;
-use crate::call::request_body::RequestBody;
+use crate::call::options::{CallOptions, call_options};
+use crate::call::reply::Reply;
+use crate::call::request::Request;
+use crate::call::request_body::{Envelope, RequestBody};
+use crate::call::route::Route;
 use crate::call::sending::Sending;
 use crate::call::source::{Encode, Source};
 use crate::call::stream_call::{self, StreamCall};
@@ -336,16 +337,26 @@ impl<S: Service> Balanced<S> {
     where
         S: Handler<M>,
     {
-        self.call_body::<M>(RequestBody::Value(request)).await
+        self.call_body::<M, _>(RequestBody::Value(request), Envelope::of, |reply| reply.body).await
     }
 
-    /// Sends `request` to one member after another, and returns the first reply. Fails when
-    /// `Attempts` allows no further retry.
-    pub(super) async fn call_body<M: Method>(
+    /// Returns a builder for one call or stream of any [`Method`]. It can add headers and
+    /// attachments, and returns those of the reply.
+    pub fn request<'a, M: Method>(&'a self, body: &'a M::Request) -> Request<'a, Self, M> {
+        Request::new(self, body)
+    }
+
+    /// Sends `request` to one member after another, and returns the part of the first reply that
+    /// `keep` selects. Fails when `Attempts` allows no further retry.
+    ///
+    /// `envelope` is a function, so that the future of a plain call needs no room for it.
+    async fn call_body<M: Method, R>(
         &self,
         request: RequestBody<'_, M>,
-    ) -> Result<Received<M::Reply>, Status> {
-        let mut outbound = request.packed::<S>(self.target.options.headers.clone())?;
+        envelope: impl FnOnce(&CallOptions) -> Envelope,
+        keep: impl FnOnce(Reply<M>) -> R,
+    ) -> Result<R, Status> {
+        let mut outbound = request.packed::<S>(envelope(&self.target.options))?;
         // A retry encodes the request again.
         let request = request.encoder();
 
@@ -390,13 +401,13 @@ impl<S: Service> Balanced<S> {
 
             let result = self.send(&mut attempt, &chooser, &mut outbound, request, &attempts).await;
             chooser.note_answer(&attempt, result.as_ref().err());
-            let result = result.and_then(|arrived| receive::<M>(arrived.body));
+            let result = result.and_then(Reply::receive);
             if let Some(observation) = attempt.observation {
                 observation.end(outcome_of::<M>(&result));
             }
 
             match result {
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => return Ok(keep(reply)),
                 Err(status) => attempts.handle_failure(attempt.member, status),
             }
         }
@@ -428,47 +439,28 @@ impl<S: Service> Balanced<S> {
     where
         S: StreamHandler<M>,
     {
-        self.open_with::<M>(request, &[]).await
-    }
-
-    /// Opens a call like [`Balanced::open`], but accepts any [`Streaming`] method, and sends
-    /// `attachments` (raw bytes) with the request.
-    ///
-    /// # Errors
-    /// As [`Balanced::call`].
-    pub async fn open_with<M: Streaming>(
-        &self,
-        request: &M::Request,
-        attachments: &[Bytes],
-    ) -> Result<StreamCall<M>, Status>
-    where
-        S: StreamHandler<M>,
-    {
-        self.open_body(RequestBody::Value(request), attachments).await
+        self.request::<M>(request).open().await
     }
 
     pub(super) async fn open_body<M: Streaming>(
         &self,
         request: RequestBody<'_, M>,
-        attachments: &[Bytes],
+        envelope: Envelope,
     ) -> Result<StreamCall<M>, Status> {
         if !M::IS_SUBSCRIPTION {
-            return self.open_stream(request, attachments).await;
+            return self.open_stream(request, envelope).await;
         }
         let client = Self { target: self.target.for_subscription(), ..self.clone() };
-        client.target.subscribe(client.open_stream(request, attachments)).await
+        client.target.subscribe(client.open_stream(request, envelope)).await
     }
 
     async fn open_stream<M: Streaming>(
         &self,
         request: RequestBody<'_, M>,
-        attachments: &[Bytes],
+        envelope: Envelope,
     ) -> Result<StreamCall<M>, Status> {
-        let outbound = OutboundRequest {
-            fingerprint: stream_fingerprint::<M>(),
-            attachments: attachments.to_vec().into(),
-            ..request.outbound::<S>(self.target.options.headers.clone())?
-        };
+        let mut outbound = request.outbound::<S>(envelope)?;
+        outbound.fingerprint = stream_fingerprint::<M>();
 
         let runtime = &self.target.shared.node.runtime;
         if self.awaits_seeds(runtime.now().mono) {
@@ -636,15 +628,44 @@ impl<S> Balanced<S> {
 
 /// Returns what the `result` of an attempt shows about the health of its member.
 #[inline]
-fn outcome_of<M: Method>(result: &Result<Received<M::Reply>, Status>) -> Outcome {
+fn outcome_of<M: Method>(result: &Result<Reply<M>, Status>) -> Outcome {
     match (result, M::__IS_ERROR) {
         // The member has marked this error as its own fault (docs/protocol.md §5.5.7).
         (Err(status), _) if member_fault::is_marked(status) => Outcome::Failure,
         (Err(status), _) => Outcome::of(status),
         // The method declares no way to recognise errors, so this reply may hide one.
         (Ok(_), None) => Outcome::OpaqueReply,
-        (Ok(reply), Some(is_error)) if is_error(reply) => Outcome::RequestError,
+        (Ok(reply), Some(is_error)) if is_error(&reply.body) => Outcome::RequestError,
         (Ok(_), Some(_)) => Outcome::Success,
+    }
+}
+
+impl<S: Service> Route for Balanced<S> {
+    type Service = S;
+
+    fn options(&self) -> &CallOptions {
+        &self.target.options
+    }
+
+    fn route<M: Method>(
+        &self,
+        request: Request<'_, Self, M>,
+    ) -> impl Future<Output = Result<Reply<M>, Status>> + Send
+    where
+        S: Handler<M>,
+    {
+        let Request { body, envelope, .. } = request;
+        self.call_body(body, |_| envelope, |reply| reply)
+    }
+
+    fn route_body<M: Method>(
+        &self,
+        body: &M::Request,
+    ) -> impl Future<Output = Result<Received<M::Reply>, Status>> + Send
+    where
+        S: Handler<M>,
+    {
+        self.call_method::<M>(body)
     }
 }
 
