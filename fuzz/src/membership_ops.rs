@@ -100,11 +100,9 @@ impl Story {
             pause_forgiven: Duration::from_millis(1_750 + u64::from(flags >> 6) * 1_000),
             suspicion_max_mult: 1 + u32::from(flags >> 4 & 3) * 2,
             confirmations: usize::from(flags >> 2 & 3),
-            second_hand_deaths_doubted: flags & 1 == 0,
             refusals,
             // A node in quarantine refutes nothing, and the model lacks that rule.
             quarantine: false,
-            pause_guard: flags & 2 == 0,
             tombstone_lifetime: Duration::from_secs(120),
             tombstones_max: 16,
             ..Config::lan()
@@ -418,7 +416,7 @@ impl Story {
         let config = self.machine.config();
         match self.woke_at {
             Some(woke_at) => Some(self.mono.since(woke_at)),
-            None => (config.pause_guard && overdue > config.probe_timeout_max).then_some(overdue),
+            None => (overdue > config.probe_timeout_max).then_some(overdue),
         }
     }
 

@@ -70,7 +70,16 @@ fn numbers_of_status_codes() {
 }
 
 /// The keys of stored settings whose fields are gone, or are not written at their default.
-const UNWRITTEN_KEYS: [&str; 3] = ["response_window_max", "answer_wait_max", "version_max"];
+const UNWRITTEN_KEYS: [&str; 8] = [
+    "response_window_max",
+    "answer_wait_max",
+    "version_max",
+    "nacks",
+    "buddy",
+    "second_hand_deaths_doubted",
+    "probes_as_published",
+    "pause_guard",
+];
 
 /// Parses the recorded settings `name` and returns them. Asserts that serialising them again keeps
 /// every recorded key and value.

@@ -37,7 +37,7 @@ fn a_configuration_is_its_preset_and_what_the_file_says() {
 
 #[test]
 fn what_is_written_is_read_again_and_durations_are_text() {
-    for config in [membership::Config::wan(), membership::Config::local().without_lifeguard()] {
+    for config in [membership::Config::wan(), membership::Config::local()] {
         let text = toml::to_string(&config).unwrap();
         assert!(text.contains("tombstone_lifetime = \"1day\""), "{text}");
         assert_eq!(toml::from_str(&text), Ok(config));
@@ -56,6 +56,24 @@ fn a_key_whose_field_is_gone_is_read_at_any_value() {
 
             let json = format!(r#"{{"{key}": {value}, "in_flight_max": 7}}"#);
             assert_eq!(serde_json::from_str::<rpc::Config>(&json).unwrap(), expected, "{json}");
+        }
+        assert!(!toml::to_string(&expected).unwrap().contains(key));
+    }
+}
+
+#[test]
+fn a_key_of_membership_whose_field_is_gone_is_read_at_any_value() {
+    let expected = membership::Config { gossip_fanout: 7, ..membership::Config::lan() };
+    let keys =
+        ["nacks", "buddy", "second_hand_deaths_doubted", "probes_as_published", "pause_guard"];
+    for key in keys {
+        for value in ["true", "false", "0", "1.5", "\"off\"", "[1]", "{}"] {
+            let toml = format!("{key} = {value}\ngossip_fanout = 7");
+            assert_eq!(toml::from_str(&toml), Ok(expected.clone()), "{toml}");
+
+            let json = format!(r#"{{"{key}": {value}, "gossip_fanout": 7}}"#);
+            let read: membership::Config = serde_json::from_str(&json).unwrap();
+            assert_eq!(read, expected, "{json}");
         }
         assert!(!toml::to_string(&expected).unwrap().contains(key));
     }

@@ -20,9 +20,7 @@ pub(super) fn config(config: &Config) -> model::Config {
         suspicion_max_mult: config.suspicion_max_mult,
         probe_timeout_max: nanos(config.probe_timeout_max),
         confirmations: config.confirmations,
-        second_hand_deaths_doubted: config.second_hand_deaths_doubted,
         refusals: config.refusals,
-        pause_guard: config.pause_guard,
         tombstone_lifetime: nanos(config.tombstone_lifetime),
         tombstones_max: config.tombstones_max,
         ..model::Config::lan()

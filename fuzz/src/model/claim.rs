@@ -101,7 +101,7 @@ pub enum Origin {
     Gossip,
     /// In an Update message over the connection of a live member's held run (§4.15.5).
     Link,
-    /// After a `SyncChunk` or a `SyncBusy`: a death in it is always doubted (§4.5.1).
+    /// After a `SyncChunk` or a `SyncBusy`.
     Transfer,
     /// In a table transfer over the connection of a live member's held run (§4.9).
     MemberTransfer,

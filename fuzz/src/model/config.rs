@@ -14,12 +14,8 @@ pub struct Config {
     pub probe_timeout_max: Nanos,
     /// §4.5: the number of confirmations at which a suspicion has its minimum length.
     pub confirmations: usize,
-    /// §4.5.1: off means that a gossiped death counts at once.
-    pub second_hand_deaths_doubted: bool,
     /// Whether refused connections count as evidence of a death (§4.15.7).
     pub refusals: bool,
-    /// Whether the pause guard is on (§4.4.1).
-    pub pause_guard: bool,
     /// The time for which a tombstone is kept, in nanoseconds (§4.1).
     pub tombstone_lifetime: Nanos,
     /// The largest number of tombstones kept (§4.1).
@@ -38,9 +34,7 @@ impl Config {
             suspicion_max_mult: 6,
             probe_timeout_max: SECOND / 2,
             confirmations: 1,
-            second_hand_deaths_doubted: true,
             refusals: true,
-            pause_guard: true,
             tombstone_lifetime: 86_400 * SECOND,
             tombstones_max: 1_024,
             tolerance: 1_000_000,

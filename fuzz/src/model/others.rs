@@ -193,15 +193,11 @@ impl Model {
         // §4.9.8: an eviction is an order and not an observation, so it is never doubted.
         let is_second_hand_death =
             claim.state == State::Dead && record.state.is_live() && !claim.is_eviction();
-        // §4.5.1: "with `second_hand_deaths_doubted` off, a gossiped death counts at once; one in a
-        // table transfer is doubted still".
-        let is_doubted = self.config.second_hand_deaths_doubted
-            || matches!(origin, Origin::Transfer | Origin::MemberTransfer);
         // §4.15.5: a refused connection is evidence, if the claim comes over a member's connection.
         let is_proven = claim.is_refused && origin == Origin::Link && self.config.refusals;
         // §4.16: a member in quarantine says itself that it is dead.
         let is_believed = is_proven || claim.is_own_word;
-        if is_second_hand_death && is_doubted && !is_believed {
+        if is_second_hand_death && !is_believed {
             return self.hear_of_death(now, claim, record);
         }
         self.take(now, claim, Some(record));

@@ -41,9 +41,11 @@ fn claim(epoch: u64, incarnation: u32, state: State) -> Claim {
 }
 
 /// Returns a claim about the first epoch. Unless it is alive, its details may be older or missing.
+/// A death is the member's own word, which counts at once (§4.16).
 fn random_claim(rng: &mut Rng) -> Claim {
     let state = [State::Alive, State::Suspect, State::Dead, State::Left][rng.index(4)];
     let mut claim = claim(EPOCH, rng.below(3), state);
+    claim.is_own_word = state == State::Dead;
     if state != State::Alive {
         claim.details = (rng.below(2) == 0).then(|| details(rng.below(claim.incarnation + 1)));
     }
@@ -64,13 +66,13 @@ fn random_complete_claim(rng: &mut Rng) -> Claim {
     }
 }
 
-fn empty_model(second_hand_deaths_doubted: bool) -> Model {
-    Model::new(Config { second_hand_deaths_doubted, ..Config::lan() }, Own::new(1, 1_000, home(1)))
+fn empty_model() -> Model {
+    Model::new(Config::lan(), Own::new(1, 1_000, home(1)))
 }
 
-/// Returns a model that knows the subject as alive, and believes second-hand deaths at once.
+/// Returns a model that knows the subject as alive.
 fn model_with_subject() -> Model {
-    let mut model = empty_model(false);
+    let mut model = empty_model();
     let outcome = model.hear(0, &claim(EPOCH, 0, State::Alive), Origin::Gossip);
     assert_eq!(outcome, ModelOutcome::Changed);
     model
@@ -133,7 +135,7 @@ fn the_order_of_claims_about_runs_does_not_matter_if_each_has_details() {
     for seed in 0..300 {
         let mut rng = Rng::new(seed);
         let claims: Vec<Claim> = (0..5).map(|_| random_complete_claim(&mut rng)).collect();
-        let beliefs = beliefs_in_any_order(&empty_model(false), &claims);
+        let beliefs = beliefs_in_any_order(&empty_model(), &claims);
         assert_eq!(beliefs.len(), 1, "seed {seed}: {claims:#?} {beliefs:#?}");
     }
 }
@@ -144,7 +146,7 @@ fn the_order_of_claims_about_runs_does_not_matter_if_each_has_details() {
 fn where_the_order_matters() {
     // §4.5.1: a claim of death makes a live member suspect, but an unknown member dead.
     let dead = Claim { age: Some(1), ..claim(EPOCH, 0, State::Dead) };
-    let beliefs = beliefs_in_any_order(&empty_model(true), &[claim(EPOCH, 0, State::Alive), dead]);
+    let beliefs = beliefs_in_any_order(&empty_model(), &[claim(EPOCH, 0, State::Alive), dead]);
     let states: Vec<State> = beliefs.iter().map(|belief| belief.2).collect();
     assert_eq!(states, [State::Suspect, State::Dead]);
 

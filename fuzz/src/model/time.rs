@@ -7,7 +7,7 @@ impl Model {
     /// the tested machine's earliest deadline, or 0.
     pub fn pass(&mut self, now: Nanos, overdue: Nanos) {
         self.open.clear();
-        if self.config.pause_guard && overdue > self.config.probe_timeout_max {
+        if overdue > self.config.probe_timeout_max {
             self.sleep(overdue);
         }
         // §4.5: "when it runs out, the member is dead".

@@ -217,9 +217,13 @@ mod endings {
             let mut nodes = Vec::new();
             for id in 1..=3 {
                 let runtime = Arc::new(Late(Tokio::new(Handle::current()), timers_late_by));
-                // Turn off the pause guard. With it, a node that a busy host has paused would
-                // discard its evidence of the crash.
-                let config = Config { pause_guard: false, ..Config::lan() };
+                // A node discards its evidence of a crash if its timer is late by more than
+                // `probe_timeout_max`. A busy host must not cause that.
+                let config = Config {
+                    probe_interval: Duration::from_secs(5),
+                    probe_timeout_max: Duration::from_secs(2),
+                    ..Config::lan()
+                };
                 let seeds = Vec::from_iter(&nodes);
                 nodes.push(start_on(runtime, config, id, &seeds, rpc::Config::default()).await);
             }

@@ -8,7 +8,7 @@ use crate::membership::shared::outbox::Plane;
 use crate::membership::shared::speaker::{Speaker, rank};
 use crate::membership::table::{LOCAL, Table};
 use crate::membership::types::death::is_own_word;
-use crate::membership::{Config, INCARNATIONS_AHEAD_MAX, State};
+use crate::membership::{INCARNATIONS_AHEAD_MAX, State};
 use crate::wire::update::Update;
 
 /// Which members prove their identity with a certificate on their connections.
@@ -40,7 +40,7 @@ impl Certified {
     /// over a connection.
     #[inline]
     pub(crate) fn refuses(self, cx: &Context<'_>, plane: Plane, update: &Update<'_>) -> bool {
-        self == Self::All && plane == Plane::Datagram && needs_proof(cx.table, cx.config, update)
+        self == Self::All && plane == Plane::Datagram && needs_proof(cx.table, update)
     }
 
     /// Returns whether `update` must be forwarded over connections: certificates are in use, and it
@@ -48,7 +48,7 @@ impl Certified {
     /// claim is applied to the table.
     #[inline]
     pub(crate) fn passes_on(self, cx: &Context<'_>, update: &Update<'_>) -> bool {
-        self != Self::Nobody && needs_proof(cx.table, cx.config, update)
+        self != Self::Nobody && needs_proof(cx.table, update)
     }
 
     /// Returns whether to drop a payload because it is a datagram from an evicted process, and all
@@ -68,7 +68,7 @@ impl Certified {
 
 /// Returns whether `update` needs a sender proven by a certificate: it would end a known member's
 /// run, replace that run, or change its address.
-fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
+fn needs_proof(table: &Table, update: &Update<'_>) -> bool {
     let Some(slot) = table.find(update.id) else { return false };
     let known = table.get(slot);
     let claim = rank(update);
@@ -85,12 +85,9 @@ fn needs_proof(table: &Table, config: &Config, update: &Update<'_>) -> bool {
 
     let ends_run = match update.state {
         State::Alive | State::Suspect => false,
-        // A death that is doubted only starts a suspicion, which the member can refute (§4.5.1). A
+        // A reported death only starts a suspicion, which the member can refute (§4.5.1). A
         // member's own claim to be in quarantine takes effect at once (§4.16).
-        State::Dead => {
-            !config.second_hand_deaths_doubted
-                || is_own_word(update.id, update.cause, &update.accusers)
-        }
+        State::Dead => is_own_word(update.id, update.cause, &update.accusers),
         State::Left => true,
     };
 

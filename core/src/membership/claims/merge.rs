@@ -501,13 +501,11 @@ impl Claims {
     ///
     /// A death is accepted at once if it is a crash reported over a live member's connection
     /// (§4.15.5), if it is the member's own claim of quarantine (§4.16), or if the local node is in
-    /// quarantine (§4.16.3). With `second_hand_deaths_doubted` off, so is any death that did not
-    /// come in a table transfer.
+    /// quarantine (§4.16.3).
     fn is_doubted(&self, config: &Config, update: &Update<'_>, via: Via) -> bool {
         let is_refused = update.cause == Some(Cause::Refused) && config.counts_refusals();
         let is_in_quarantine = self.table.local().state == State::Dead;
-        (config.second_hand_deaths_doubted || via.is_transfer())
-            && !(is_refused && via == Via::Link)
+        !(is_refused && via == Via::Link)
             && !is_in_quarantine
             && !is_own_word(update.id, update.cause, &update.accusers)
     }

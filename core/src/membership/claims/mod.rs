@@ -216,11 +216,6 @@ impl Claims {
         self.table.live_count() + 1
     }
 
-    /// Returns the next member to probe in randomised round-robin order, as in the SWIM paper.
-    pub(crate) fn next_probe(&mut self, rng: &mut Rng) -> Option<Slot> {
-        self.table.next_probe(rng)
-    }
-
     /// Returns the member that the local node probes in `turn`, the index of a probe interval on
     /// the wall clock.
     pub(crate) fn probed(&mut self, turn: u64) -> Option<Slot> {

@@ -63,7 +63,7 @@ impl Reconnect {
             if (draw == 0 || may_be_split_off(cx, slot)) && is_tried(cx, slot) {
                 let seq =
                     cx.expect_ack(cx.table.run(slot), Purpose::Reconnect, Instant::FAR_FUTURE);
-                cx.out.warn(cx.table, slot, seq, Plane::Datagram);
+                cx.out.ping(cx.table, slot, seq, Plane::Datagram);
             }
         }
     }

@@ -299,11 +299,10 @@ fn s4_8_2_many_real_deaths_do_not_hide_the_other_side_of_a_split() {
     }
 }
 
-/// §4.8.2, §4.5.1: members learn that they are considered dead or suspect, even without Lifeguard's
-/// buddy system.
+/// §4.8.2, §4.5.1: members learn that they are considered dead or suspect.
 #[test]
-fn the_dead_are_notified_without_buddy() {
-    let mut net = Net::converged(8, Config::lan().without_lifeguard(), 6);
+fn the_dead_are_notified() {
+    let mut net = Net::converged(8, Config::lan(), 6);
     for host in &mut net.hosts[..6] {
         host.seeds.clear();
     }

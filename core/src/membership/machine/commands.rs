@@ -187,7 +187,7 @@ impl Membership {
         if let Some(slot) = table.find(id) {
             let seq = self.out.next_seq();
             let plane = self.out.certified.plane();
-            self.out.warn(table, slot, seq, plane);
+            self.out.ping(table, slot, seq, plane);
         }
         self.gossip_certified(now, id);
         Ok(())

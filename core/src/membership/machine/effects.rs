@@ -173,7 +173,7 @@ impl Membership {
             Effect::Reconnect => self.reconnect.arm(&mut cx),
             Effect::Warn(slot) => {
                 let seq = cx.out.next_seq();
-                cx.out.warn(cx.table, slot, seq, Plane::Datagram);
+                cx.out.ping(cx.table, slot, seq, Plane::Datagram);
             }
             Effect::PassOn(id) => self.crashes.pass_on(&mut cx, id, false),
             Effect::LookInto(slot) => {
@@ -429,7 +429,7 @@ impl Membership {
     /// Schedules an immediate gossip round to `PUSH_FANOUT` members, for urgent news
     /// (`docs/protocol.md` §4.6.1).
     pub(crate) fn push(&mut self, now: Now) {
-        if !self.config.probes_as_published && self.is_joined() {
+        if self.is_joined() {
             self.gossip.push(now.mono);
         }
     }

@@ -156,10 +156,8 @@ impl Membership {
     /// since the time that [`on_trial`](Self::on_trial) returns. The probe then ends without an
     /// accusation (`docs/protocol.md` §4.3.6).
     pub fn handle_heard(&mut self, id: NodeId, epoch: Epoch) {
-        if !self.config.probes_as_published {
-            self.prober.probe.heard(Run { id, epoch });
-            self.prober.starvation.handle_heard(Run { id, epoch });
-        }
+        self.prober.probe.heard(Run { id, epoch });
+        self.prober.starvation.handle_heard(Run { id, epoch });
     }
 
     /// Handles a stream to `to` that could not be opened, or broke before a frame was sent. Table
@@ -271,7 +269,7 @@ impl Membership {
     /// Begins or advances the probe, and passes its result to the other parts of the machine.
     fn on_probe_due(&mut self, now: Now) {
         let next = match self.prober.probe.round() {
-            None => self.prober.next(now, &self.config, &mut self.claims, &mut self.rng),
+            None => self.prober.next(now, &self.config, &mut self.claims),
             Some(_) => None,
         };
 

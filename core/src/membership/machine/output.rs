@@ -252,13 +252,9 @@ impl Encoder<'_> {
     }
 
     /// Returns the slot of the recipient of `intent`, if its record is to be attached so that it
-    /// can refute it: the record is not alive, and `buddy` is on or the message is a warning.
+    /// can refute it: the record is not alive (§4.5.2).
     #[inline(always)]
     fn accused_recipient(&self, intent: &Intent) -> Option<Slot> {
-        if !self.config.buddy && !matches!(intent.body, Body::Warning { .. }) {
-            return None;
-        }
-
         // The slot may have been freed or reused since the message was queued.
         let slot = intent.peer?;
         let record = self.claims.table().try_get(slot)?;
@@ -281,9 +277,7 @@ impl Encoder<'_> {
     #[inline(always)]
     fn write_body(&mut self, intent: &Intent, buf: &mut Vec<u8>) {
         match &intent.body {
-            Body::Ping { seq, target }
-            | Body::Warning { seq, target }
-            | Body::Redial { seq, target } => {
+            Body::Ping { seq, target } | Body::Redial { seq, target } => {
                 encode::ping(buf, *seq, *target);
             }
             Body::PingReq { seq, target, budget_ms } => {

@@ -45,7 +45,7 @@ impl Membership {
     }
 
     fn is_pause(&self, late: Duration) -> bool {
-        self.config.pause_guard && late > self.config.probe_timeout_max
+        late > self.config.probe_timeout_max
     }
 
     fn postpone_deadlines(&mut self, by: Duration) {

@@ -86,7 +86,7 @@ impl Fallback {
         let streams = &cx.out.streams;
         let is_known =
             streams.is_configured() || streams.is_blocked || streams.tested.contains(&subject.id);
-        if !is_known && self.test.is_none() && !cx.config.probes_as_published {
+        if !is_known && self.test.is_none() {
             let due = cx.now;
             self.test = Some(Test { subject, due, rounds: 0, by_stream: None, has_answer: false });
         }

@@ -39,7 +39,7 @@ use crate::membership::shared::pings::Purpose;
 use crate::membership::table::Table;
 use crate::membership::table::ring::Slot;
 use crate::membership::{Config, PINGS_MAX};
-use crate::rng::{Rng, mix};
+use crate::rng::mix;
 use crate::time::{Instant, Now, nanos};
 use crate::wire::datagram::Run;
 
@@ -116,12 +116,8 @@ impl Prober {
     /// Ends the current probe, if any, drops its pings, and schedules the next probe.
     pub(crate) fn rest(&mut self, cx: &mut Context<'_>) {
         cx.pings.sweep(cx.now);
-        let due = match &self.probe {
-            Probe::Running(round) if cx.config.probes_as_published => round.ends,
-            _ => self.pace.at,
-        };
         // Never schedule in the past: an overdue timer would look like a pause (§4.4.1).
-        self.probe.abandon(due.max(cx.now));
+        self.probe.abandon(self.pace.at.max(cx.now));
     }
 
     /// Starts a probe of the member in `next` by sending the first ping (`docs/protocol.md`
@@ -226,8 +222,7 @@ impl Prober {
 
         // If the target has gone or restarted meanwhile, the probe just runs out.
         let Some(slot) = slot else { return };
-        // A budget of 0 requests no nack.
-        let budget_ms = if config.nacks { whole_millis(time_left) } else { 0 };
+        let budget_ms = whole_millis(time_left);
         for relay in helpers {
             let body = Body::PingReq { seq, target, budget_ms };
             cx.out.send(Intent::to_member(table, relay, Plane::Datagram, body));
@@ -249,18 +244,16 @@ impl Prober {
         let slot = self.target(cx.table);
         let Probe::Running(round) = &self.probe else { return None };
         let life = round.life;
-        let misses_nacks = cx.config.nacks && round.missing_nacks() > 0;
+        let misses_nacks = round.missing_nacks() > 0;
         let began = round.began;
-        // In plain SWIM, only the probing node accuses.
-        let witnesses =
-            if cx.config.probes_as_published { SmallVec::new() } else { round.witnesses().into() };
+        let witnesses = round.witnesses().into();
         self.rest(cx);
 
         let slot = slot?;
         cx.out.stats.probes_failed += 1;
         // A failed probe worsens the score, and missing nacks worsen it again (Lifeguard §IV-A). A
         // target that others also accuse says nothing about this node.
-        if cx.config.probes_as_published || !is_witnessed(cx, slot) {
+        if !is_witnessed(cx, slot) {
             self.awareness.worse();
             if misses_nacks {
                 self.awareness.worse();
@@ -281,19 +274,8 @@ impl Prober {
         (record.epoch == round.target.epoch && record.state.is_live()).then_some(slot)
     }
 
-    /// Returns the member to probe now, and schedules the following probe. With
-    /// `probes_as_published` (plain SWIM), only returns the next member in random round-robin
-    /// order.
-    pub(crate) fn next(
-        &mut self,
-        now: Now,
-        config: &Config,
-        claims: &mut Claims,
-        rng: &mut Rng,
-    ) -> Option<Slot> {
-        if config.probes_as_published {
-            return claims.next_probe(rng);
-        }
+    /// Returns the member to probe now, and schedules the following probe.
+    pub(crate) fn next(&mut self, now: Now, config: &Config, claims: &mut Claims) -> Option<Slot> {
         let turn = self.pace.current(now, config.probe_interval);
         // `docs/protocol.md` §4.4: skip one probe interval per point of the local health score.
         let next = turn.saturating_add(1 + u64::from(self.awareness.score()));

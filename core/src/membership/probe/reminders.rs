@@ -73,7 +73,7 @@ impl Reminders {
             self.scheduled.pop_first();
             let slot = cx.table.find(id);
             if let Some(slot) = slot.filter(|&slot| cx.claims.suspicions().get(slot).is_some()) {
-                let body = Body::Warning { seq: cx.out.next_seq(), target: cx.table.run(slot) };
+                let body = Body::Ping { seq: cx.out.next_seq(), target: cx.table.run(slot) };
                 cx.send_alone(slot, body);
                 sent += 1;
             }

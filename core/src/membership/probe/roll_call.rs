@@ -147,7 +147,7 @@ pub(crate) fn step(config: &Config) -> Duration {
 
 /// Returns whether `config` allows roll calls, which need other members' nacks.
 pub(crate) const fn is_enabled(config: &Config) -> bool {
-    config.nacks && config.indirect_probes > 0 && !config.probes_as_published
+    config.indirect_probes > 0
 }
 
 /// Returns the ids of all live members but the local node.

@@ -45,8 +45,7 @@ impl Starvation {
         others: usize,
         config: &Config,
     ) {
-        let applies = others > FEW && config.pause_guard && !config.probes_as_published;
-        if applies && late > config.probe_timeout_max / LATENESS_DIVISOR {
+        if others > FEW && late > config.probe_timeout_max / LATENESS_DIVISOR {
             self.until = now + config.pause_forgiven;
         }
     }

@@ -120,12 +120,6 @@ pub(crate) enum Body {
         seq: u32,
         target: Run,
     },
-    /// A ping that carries the accusation against its target even if `Config::buddy` is off,
-    /// because delivering the accusation is its purpose.
-    Warning {
-        seq: u32,
-        target: Run,
-    },
     /// A ping over a new connection, because the present one is silent (§4.3.7).
     Redial {
         seq: u32,
@@ -266,7 +260,8 @@ impl Outbox {
         });
     }
 
-    /// Queues a ping, with rumours attached, to the member in `slot`.
+    /// Queues a ping, with rumours attached, to the member in `slot`. It carries any accusation
+    /// against that member, so that the member can refute it.
     pub(crate) fn ping(&mut self, table: &Table, slot: Slot, seq: u32, plane: Plane) {
         let body = Body::Ping { seq, target: table.run(slot) };
         self.send(Intent::to_member(table, slot, plane, body));
@@ -278,13 +273,6 @@ impl Outbox {
         let is_datagram = plane == Plane::Datagram && !self.streams.is_configured();
         let to = Destination::new(addr, is_datagram.then_some(run.id));
         self.answer(to, plane, Body::Ping { seq, target: run });
-    }
-
-    /// Queues a ping to the member in `slot` that carries the accusation against it, so that it can
-    /// refute.
-    pub(crate) fn warn(&mut self, table: &Table, slot: Slot, seq: u32, plane: Plane) {
-        let body = Body::Warning { seq, target: table.run(slot) };
-        self.send(Intent::to_member(table, slot, plane, body));
     }
 
     pub(crate) fn next(&mut self) -> Option<Intent> {

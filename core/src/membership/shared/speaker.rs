@@ -57,13 +57,6 @@ pub(crate) enum Via {
     Decided,
 }
 
-impl Via {
-    /// Returns whether the claim came in any kind of table transfer.
-    pub(crate) const fn is_transfer(self) -> bool {
-        matches!(self, Self::Transfer | Self::MemberTransfer | Self::FirstTransfer)
-    }
-}
-
 /// Returns the rank of `update`: its epoch, incarnation and state, by which claims are ordered
 /// (§4.2).
 pub(crate) fn rank(update: &Update<'_>) -> Rank {

@@ -1,7 +1,7 @@
 //! The member table: one record per member, found by id in constant time (`docs/protocol.md` §4.1).
 //!
 //! A *slot* is the index of a record, and slot 0 is the local node. Live members are also in the
-//! probe [`Ring`]. Dead members are in a list for reconnection. Dead and left members
+//! [`Ring`], for random draws. Dead members are in a list for reconnection. Dead and left members
 //! (*tombstones*) are ordered by age, for expiry.
 //!
 //! The digest is updated with each change, so reading it needs no scan of the records. The probe
@@ -308,11 +308,6 @@ impl Table {
     /// Returns the exclusive upper bound of all slots, used or free, for iterating over the table.
     pub(crate) fn slots_end(&self) -> Slot {
         self.records.end()
-    }
-
-    pub(crate) fn next_probe(&mut self, rng: &mut Rng) -> Option<Slot> {
-        let Self { ring, records, .. } = self;
-        ring.advance(rng, |slot, at| set_at(records, slot, at))
     }
 
     /// Returns the member that the local node probes in `turn`, the index of a probe interval on

@@ -103,11 +103,10 @@ fn check(table: &Table, model: &Model) {
     assert_eq!(table.long_addrs.len(), long.count(), "of the living and of nobody else");
 }
 
-/// The ring holds exactly the live others: a round visits each, and nobody else.
-fn check_ring(table: &mut Table, model: &Model, rng: &mut Rng) {
+/// The ring holds exactly the live others.
+fn check_ring(table: &Table, model: &Model, rng: &mut Rng) {
     let live = model.in_state(State::is_live);
-    let steps: Vec<_> = (0..2 * live.len()).filter_map(|_| table.next_probe(rng)).collect();
-    assert_eq!(steps.iter().copied().collect::<BTreeSet<_>>(), live);
+    assert_eq!(table.ring.slots().iter().copied().collect::<BTreeSet<_>>(), live);
     assert!(table.random_live(rng).is_none_or(|slot| live.contains(&slot)));
     assert_eq!(table.random_live(rng).is_none(), live.is_empty());
     let dead = model.in_state(|state| state == State::Dead);
@@ -196,16 +195,15 @@ fn any_run_matches_the_model() {
         for step in 0..800 {
             // Often the same instant twice: ties are told apart by slot.
             now = now + Duration::from_nanos(rng.below(3).into());
-            match rng.below(10) {
+            match rng.below(9) {
                 0..4 => insert(&mut table, &mut model, &mut rng, now),
                 4..7 => update(&mut table, &mut model, &mut rng, now),
                 7 => backdate(&mut table, &mut model, &mut rng, now),
-                8 => forget(&mut table, &mut model),
-                _ => _ = table.next_probe(&mut rng),
+                _ => forget(&mut table, &mut model),
             }
             check(&table, &model);
             if step % 20 == 0 {
-                check_ring(&mut table, &model, &mut rng);
+                check_ring(&table, &model, &mut rng);
             }
         }
         assert!(model.others.len() > 20 && model.forgotten.is_some(), "the run has been somewhere");
@@ -217,7 +215,7 @@ fn the_local_node_stays_out_of_every_order() {
     let mut rng = Rng::new(1);
     let mut table = new_table(&mut rng);
     assert_eq!((table.live_count(), table.slots_end()), (0, 1));
-    assert_eq!(table.next_probe(&mut rng), None);
+    assert_eq!(table.random_live(&mut rng), None);
     let mut version = table.version();
     for state in [State::Suspect, State::Alive, State::Left] {
         table.update(LOCAL, &mut rng, Instant::ZERO, |record| record.state = state);

@@ -51,7 +51,7 @@ fn d1_nacks_arrive_before_the_verdict() {
 #[test]
 fn d2_the_timeout_stretches_with_awareness() {
     for (refutations, factor) in [(0, 1), (3, 4)] {
-        let mut net = Net::converged(2, Config { pause_guard: false, ..Config::lan() }, 2);
+        let mut net = Net::converged(2, Config::lan(), 2);
         // Round trips of 2 ms are known by then, so the wait is at its minimum of 100 ms.
         net.run_for(secs(10));
         let mut forge = Forge::of(&net, 1);

@@ -130,7 +130,7 @@ pub struct Config {
     pub cluster: String,
     /// The longest pause of a member's process or host that does not get it declared dead, at any
     /// cluster size. A member that is silent for longer is declared dead soon after (§4.5), or
-    /// after twice this time if the others run late (see `pause_guard`). At least
+    /// after twice this time if the others run late (§4.4.2). At least
     /// twice `probe_timeout_max`. Default 8 s.
     pub pause_forgiven: Duration,
     /// The transports in use. Default [`Planes::Both`].
@@ -167,9 +167,6 @@ pub struct Config {
     /// Whether an unanswered ping is also repeated over a stream, together with the indirect pings.
     /// Default true.
     pub stream_pings: bool,
-    /// Whether members that ping indirectly report back when they get no answer either (Lifeguard's
-    /// nacks). Default true.
-    pub nacks: bool,
     /// The highest awareness score (Lifeguard's S), by which an unhealthy node stretches its
     /// timeouts. 0 switches the scaling off. Default 8.
     pub awareness_max: u8,
@@ -179,20 +176,6 @@ pub struct Config {
     /// The number of independent confirmations that shorten a suspicion to its minimum (Lifeguard's
     /// K), at most 7. Default 1.
     pub confirmations: usize,
-    /// Whether a message to a suspect carries the suspicion (Lifeguard's Buddy). Default true.
-    pub buddy: bool,
-    /// Whether a member that another node reports as dead is first suspected for the minimum time
-    /// (§4.5.1). If false, it is dead at once, as in SWIM. Deaths in table transfers always start a
-    /// suspicion. Default true.
-    pub second_hand_deaths_doubted: bool,
-    /// Whether to probe exactly as in the SWIM and Lifeguard papers, for comparison with them. Each
-    /// node then probes in random order, only an ack shows that a member is alive (§4.3.6), a nack
-    /// is no accusation, and news waits for the gossip tick. Default false.
-    pub probes_as_published: bool,
-    /// Whether a node detects its own pauses, and does not count the paused time against other
-    /// members. A timer that is late by more than `probe_timeout_max` means a pause. In a large
-    /// cluster, a node that runs late also delays its accusations (§4.4.2). Default true.
-    pub pause_guard: bool,
 
     /// The time between gossip ticks while rumours are queued. Default 200 ms.
     pub gossip_interval: Duration,
@@ -263,17 +246,12 @@ impl Config {
             probe_timeout_min: Duration::from_millis(100),
             indirect_probes: 3,
             stream_pings: true,
-            nacks: true,
             awareness_max: 8,
             pause_forgiven: Duration::from_secs(8),
             suspicion_max_mult: 6,
             confirmations: 1,
-            buddy: true,
-            second_hand_deaths_doubted: true,
-            probes_as_published: false,
             refusals: true,
             quarantine: false,
-            pause_guard: true,
             gossip_interval: Duration::from_millis(200),
             gossip_fanout: 3,
             retransmit_mult: 6,
@@ -350,24 +328,6 @@ impl Config {
         }
     }
 
-    /// Returns this configuration as plain SWIM of the 2002 paper, with suspicions of fixed length.
-    /// All extensions are off, both Lifeguard's and this crate's.
-    #[must_use]
-    pub fn without_lifeguard(self) -> Self {
-        Self {
-            awareness_max: 0,
-            suspicion_max_mult: 1,
-            buddy: false,
-            nacks: false,
-            second_hand_deaths_doubted: false,
-            probes_as_published: true,
-            refusals: false,
-            quarantine: false,
-            pause_guard: false,
-            ..self
-        }
-    }
-
     /// Returns whether the node takes part in crash detection by refused connections (§4.15.7).
     /// That needs datagrams, because only a ping can contradict a false refusal.
     pub(crate) fn counts_refusals(&self) -> bool {
@@ -377,11 +337,7 @@ impl Config {
     /// Returns the time from a probe's first ping to its verdict, before scaling by the local
     /// health score (§4.3.4).
     pub(crate) fn verdict_after(&self) -> Duration {
-        if self.probes_as_published {
-            self.probe_interval
-        } else {
-            self.probe_timeout_max.saturating_mul(2)
-        }
+        self.probe_timeout_max.saturating_mul(2)
     }
 
     /// Returns the shortest time that a suspected member has to refute (§4.5).

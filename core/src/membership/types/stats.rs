@@ -60,7 +60,7 @@ pub struct Stats {
     pub refutations: u64,
     /// Times the node has changed its own metadata.
     pub metadata_changes: u64,
-    /// Times the node detected a pause of its own from late timers (see `Config::pause_guard`).
+    /// Times the node detected a pause of its own, from a timer that was very late.
     pub pauses: u64,
     /// The number of table exchanges started.
     pub syncs: u64,

@@ -27,7 +27,7 @@ use chinwag_sim::__internals::checker::deaths::seconds;
 use chinwag_sim::__internals::fault::{Plan, Timed};
 use chinwag_sim::fault::{Fault, Quality};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
 use serde_json::{Value, json};
 
 use crate::progress::Progress;
@@ -63,14 +63,6 @@ enum Command {
     /// The families of faults, in how many seeds each took effect at either level, and the oracles
     /// that watch them, as a table in Markdown
     Families(families::FamiliesArgs),
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Detector {
-    /// The paper of 2002, with a suspicion of fixed length
-    Swim,
-    /// With all of Lifeguard: what ships
-    Lifeguard,
 }
 
 // The options that `run` and `explore` share.
@@ -118,9 +110,6 @@ struct RunArgs {
     /// Groups that do not reach each other: 0,1|2-4@30s+20s
     #[arg(long, value_name = "A|B@T+D")]
     partition: Vec<String>,
-    /// Failure detector
-    #[arg(long, value_enum, default_value = "lifeguard")]
-    detector: Detector,
     /// A plan of faults, as JSON, on top of those named here
     #[arg(long, value_name = "FILE")]
     faults: Option<PathBuf>,
@@ -246,15 +235,12 @@ fn main() -> ExitCode {
 fn run_command(args: &RunArgs) -> Result<bool, String> {
     let nodes = args.nodes as usize;
     let faults = Faults::These(plan_of(args, nodes)?);
-    let mut scenario = Scenario {
+    let scenario = Scenario {
         calms: false,
         checks: !args.unchecked,
         traces: args.keep.is_wanted(),
         ..args.cluster.scenario(nodes, args.seed, faults)
     };
-    if let Detector::Swim = args.detector {
-        scenario.config = scenario.config.without_lifeguard();
-    }
     warn_of_plan(&scenario);
 
     let (outcome, wall_s) = timed(|| run(&scenario));

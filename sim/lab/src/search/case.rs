@@ -268,9 +268,6 @@ struct CaseText {
     #[serde(default, skip_serializing_if = "text::is_default")]
     level: Level,
     preset: String,
-    /// Whether the nodes run plain SWIM, without any part of Lifeguard.
-    #[serde(default, skip_serializing_if = "text::is_default")]
-    swim: bool,
     /// Whether the nodes encrypt their traffic with a shared secret.
     #[serde(default, skip_serializing_if = "text::is_default")]
     encrypted: bool,
@@ -303,7 +300,6 @@ impl Case {
             release: Some(RELEASE.to_owned()),
             level: *level,
             preset: preset.to_owned(),
-            swim: config.awareness_max == 0,
             encrypted: *is_encrypted,
             quarantine: config.quarantine,
             nodes: *nodes,
@@ -349,7 +345,7 @@ impl Case {
             nodes: file.nodes,
             seed: file.seed,
             span,
-            config: if file.swim { config.without_lifeguard() } else { config },
+            config,
             faults: Faults::These(plan),
             calms: file.calms,
             absent: file.absent,

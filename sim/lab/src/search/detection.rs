@@ -62,7 +62,7 @@ struct Loss {
 /// require roll calls, suspicions that need at most one confirmation to reach their shortest
 /// timeout, and no fault that still disturbs healthy nodes.
 pub(super) fn is_promised(config: &Config, plan: &Plan) -> bool {
-    let calls_roll = config.nacks && config.indirect_probes > 0 && !config.probes_as_published;
+    let calls_roll = config.indirect_probes > 0;
     calls_roll && config.confirmations <= 1 && plan.faults.iter().all(leaves_calm)
 }
 
@@ -189,6 +189,6 @@ mod tests {
             (0..10).filter(fails).count()
         };
         assert_eq!(failures(Config::lan()), 0);
-        assert!(failures(Config { nacks: false, ..Config::lan() }) > 0);
+        assert!(failures(Config { indirect_probes: 0, ..Config::lan() }) > 0);
     }
 }

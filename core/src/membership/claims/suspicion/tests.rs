@@ -203,8 +203,8 @@ fn those_who_could_confirm_bound_what_is_expected() {
 }
 
 #[test]
-fn plain_swim_has_a_fixed_time() {
-    let mut one = One::new(&eight().without_lifeguard(), 100, &ids([1]));
+fn a_multiple_of_one_gives_a_fixed_time() {
+    let mut one = One::new(&Config { suspicion_max_mult: 1, ..eight() }, 100, &ids([1]));
     for accuser in 1..10 {
         assert!(is_near(one.lasts(), secs(8)));
         one.confirm(&ids([accuser]));

@@ -160,17 +160,16 @@ fn relays_are_witnesses() {
     assert_eq!(most, Some(4), "the one whose probe it was, and its three relays");
 }
 
-/// §4.6.1: `without_lifeguard` turns off the immediate push of news.
+/// §4.6.1: news does not wait for the gossip tick.
 #[test]
-fn news_is_not_pushed_as_published() {
-    for (config, is_pushed) in [(Config::lan(), true), (Config::lan().without_lifeguard(), false)] {
-        let mut net = Net::converged(6, config, 3);
-        net.run_for(secs(60));
-        assert_eq!(net.hosts[0].machine.gossip.due(), None, "nothing waits");
-        let machine = &mut net.hosts[0].machine;
-        machine.push(Now { mono: net.now, wall: WALL_START });
-        assert_eq!(machine.gossip.due().is_some(), is_pushed);
-    }
+fn a_push_makes_gossip_due() {
+    let mut net = Net::converged(6, Config::lan(), 3);
+    net.run_for(secs(60));
+    assert_eq!(net.hosts[0].machine.gossip.due(), None, "nothing waits");
+
+    let machine = &mut net.hosts[0].machine;
+    machine.push(Now { mono: net.now, wall: WALL_START });
+    assert!(machine.gossip.due().is_some());
 }
 
 /// §4.3.1: a relayed ack does not measure the round-trip time to the member.

@@ -32,33 +32,8 @@ fn every_preset_is_valid() {
     for preset in [Config::lan(), Config::fast(), Config::local(), Config::wan(), Config::default()]
     {
         assert_eq!(preset.validate(), Ok(()));
-        assert_eq!(preset.without_lifeguard().validate(), Ok(()));
     }
     assert_eq!(Config::default(), Config::lan());
-}
-
-#[test]
-fn without_lifeguard_switches_each_extension_off_and_nothing_else() {
-    let plain = Config::wan().without_lifeguard();
-    assert_eq!((plain.awareness_max, plain.suspicion_max_mult), (0, 1));
-    assert!(
-        !plain.buddy && !plain.nacks && !plain.second_hand_deaths_doubted && !plain.pause_guard
-    );
-    assert!(plain.probes_as_published);
-    let wan = Config::wan();
-    let restored = Config {
-        awareness_max: wan.awareness_max,
-        suspicion_max_mult: wan.suspicion_max_mult,
-        buddy: wan.buddy,
-        nacks: wan.nacks,
-        second_hand_deaths_doubted: wan.second_hand_deaths_doubted,
-        probes_as_published: wan.probes_as_published,
-        pause_guard: wan.pause_guard,
-        refusals: wan.refusals,
-        quarantine: wan.quarantine,
-        ..plain
-    };
-    assert_eq!(restored, wan);
 }
 
 #[test]
