@@ -59,12 +59,12 @@ pub fn run_stack(args: &[String]) -> Outcome {
     driver::start(id.parse()?, &addr, seed.parse()?).map_err(|error| error.to_string().into())
 }
 
-/// The driver of the guide to embedding, as this build's guide has it.
+/// The driver of the guide to embedding, as this build's guide has it. `.ci/compat` copies it here.
 #[allow(unused_imports)]
 mod driver {
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    include!("../../examples/tests/processes/guide_driver/driver.rs");
+    include!("guide_driver.rs");
 
     static RECEIVED: AtomicU64 = AtomicU64::new(0);
 

@@ -4,16 +4,19 @@
 //! `CRASH_KILLS=200 cargo test --release -p chinwag-examples --test processes crash --
 //! --include-ignored --nocapture` kills more often. `CRASH_SEED` selects other moments.
 
+mod lanes;
+
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use chinwag::protocol::rng::Rng;
-use chinwag_examples::crash::{LANES, inspect};
+use chinwag_store::RedbStorage;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use self::lanes::{LANES, held};
 use super::common::PATIENCE;
 
 const WRITER: &str = env!("CARGO_BIN_EXE_chinwag-store-writer");
@@ -144,4 +147,15 @@ impl Said {
 #[allow(clippy::disallowed_methods, reason = "how a test is asked to do more")]
 fn number(name: &str) -> Option<u64> {
     Some(std::env::var(name).ok()?.parse().unwrap_or_else(|_| panic!("{name} is a number")))
+}
+
+/// Returns the number of each lane's batch in the file, or 0 if it has none.
+/// Fails if the file cannot be opened, or contains a torn write.
+async fn inspect(path: &Path) -> Result<[u64; LANES], String> {
+    let storage = RedbStorage::open(path).await.map_err(|error| error.to_string())?;
+    let mut batches = [0; LANES];
+    for (lane, batch) in batches.iter_mut().enumerate() {
+        *batch = held(&storage, lane).await?;
+    }
+    Ok(batches)
 }

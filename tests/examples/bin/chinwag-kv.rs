@@ -1,6 +1,6 @@
 //! The example `kv` as a binary, whose path cargo gives to the tests.
 
-#[path = "../../kv/main.rs"]
+#[path = "../../../examples/kv/main.rs"]
 mod kv;
 
 fn main() -> std::process::ExitCode {

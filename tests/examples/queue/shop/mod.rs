@@ -6,7 +6,7 @@
 mod cluster;
 mod stories;
 
-include!("../../../shop/program.rs");
+include!("../../../../examples/queue/shop/program.rs");
 
 mod chinwag_openraft {
     pub(super) use ::chinwag_openraft::{Replicated, Settings, StateMachine};
