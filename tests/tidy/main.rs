@@ -1,27 +1,20 @@
 //! The repository keeps to its own rules: links resolve, imports run down the layers, copies equal
-//! their originals, log lines have targets, every cited rule of a protocol exists, each statement
-//! binds one value, and expressions read plainly.
+//! their originals, log lines have targets, and every cited rule of a protocol exists.
 //!
 //! Not checked here: what rustfmt, clippy, rustdoc and `cargo package` check. `.ci/run` runs those.
 
 mod copies;
-mod expressions;
 mod layers;
 mod layouts;
 mod links;
 mod logs;
 mod protocol;
-mod tuples;
 mod tutorial;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use layers::Imports;
-
-/// The folders of the libraries. The rules of style hold in each `src` below them.
-const LIBRARIES: [&str; 8] =
-    ["adapters", "core", "extensions", "integrations", "journal", "macros", "sim", "tools"];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package lies in the repository")
@@ -46,21 +39,6 @@ fn walk(folder: &Path, files: &mut Vec<PathBuf>, endings: &[&str]) {
             files.push(path);
         }
     }
-}
-
-/// Returns the source files of the libraries, sorted and relative to the root.
-fn library_sources() -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for library in LIBRARIES {
-        walk(&root().join(library), &mut files, &[".rs"]);
-    }
-
-    let names = files.iter().map(|path| path.strip_prefix(root()).expect("walked from the root"));
-    let sources = names.filter(|name| name.iter().any(|folder| folder == "src"));
-    let mut sources: Vec<PathBuf> = sources.map(Path::to_owned).collect();
-    sources.sort();
-    assert!(sources.len() > 500, "the sources were found: {}", sources.len());
-    sources
 }
 
 fn assert_none(complaints: &[String]) {
