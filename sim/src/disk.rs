@@ -57,6 +57,7 @@ use std::sync::Arc;
 
 use chinwag::runtime::Timer as _;
 
+use crate::base::host::HostId;
 use crate::base::system;
 use crate::node::files::{FileId, Files};
 use crate::node::{Access, Inner, VirtualTimer};
@@ -73,12 +74,12 @@ const ERRORS_AFTER_CRASH_MAX: u32 = 1_000;
 #[derive(Clone)]
 pub struct Disk {
     world: Arc<Inner>,
-    host: u32,
+    host: HostId,
     process: u32,
 }
 
 impl Disk {
-    pub(crate) fn new(world: Arc<Inner>, host: u32) -> Self {
+    pub(crate) fn new(world: Arc<Inner>, host: HostId) -> Self {
         let process = world.state().host_state(host).process;
         Self { world, host, process }
     }

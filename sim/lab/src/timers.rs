@@ -4,6 +4,10 @@
 //! deadline moves with nearly every input, and in the queue each move would leave a stale entry to
 //! remove later.
 
+use chinwag_sim::__internals::base::host::HostId;
+
+use chinwag_sim::__internals::base::time::SimTime;
+
 const NOWHERE: u32 = u32::MAX;
 /// The number of children of each heap entry. Four fill one or two cache lines, and make the heap
 /// half as deep as a binary one.
@@ -11,9 +15,9 @@ const CHILDREN: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 struct Timer {
-    at: u64,
+    at: SimTime,
     order: u64,
-    node: u32,
+    node: HostId,
 }
 
 impl Timer {
@@ -38,19 +42,19 @@ impl Timers {
     }
 
     /// Returns the time at which the timer of `node` fires, or `None` if it has no timer.
-    pub fn get(&self, node: u32) -> Option<u64> {
-        self.heap.get(self.places[node as usize] as usize).map(|timer| timer.at)
+    pub fn get(&self, node: HostId) -> Option<SimTime> {
+        self.heap.get(self.places[node] as usize).map(|timer| timer.at)
     }
 
     /// Returns the time, the sequence number and the node of the next timer to fire.
-    pub fn next(&self) -> Option<(u64, u64, u32)> {
+    pub fn next(&self) -> Option<(SimTime, u64, HostId)> {
         self.heap.first().map(|timer| (timer.at, timer.order, timer.node))
     }
 
     /// Sets or moves the timer of `node` to the time `at`. `order` breaks ties between equal times.
-    pub fn set(&mut self, node: u32, at: u64, order: u64) {
+    pub fn set(&mut self, node: HostId, at: SimTime, order: u64) {
         let timer = Timer { at, order, node };
-        let place = self.places[node as usize] as usize;
+        let place = self.places[node] as usize;
         match self.heap.get(place) {
             None => {
                 self.heap.push(timer);
@@ -62,8 +66,8 @@ impl Timers {
     }
 
     /// Removes the timer of `node`, if it has one.
-    pub fn clear(&mut self, node: u32) {
-        let place = std::mem::replace(&mut self.places[node as usize], NOWHERE) as usize;
+    pub fn clear(&mut self, node: HostId) {
+        let place = std::mem::replace(&mut self.places[node], NOWHERE) as usize;
         if place >= self.heap.len() {
             return;
         }
@@ -113,7 +117,7 @@ impl Timers {
 
     fn put(&mut self, place: usize, timer: Timer) {
         self.heap[place] = timer;
-        self.places[timer.node as usize] =
+        self.places[timer.node] =
             u32::try_from(place).expect("nodes are counted in 32 bits");
     }
 }

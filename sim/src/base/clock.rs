@@ -2,7 +2,11 @@
 //! and steps.
 
 pub(crate) use chinwag_core::time::nanos;
+use std::time::Duration;
+
 use chinwag_core::time::{Instant, Now, WallTime};
+
+use crate::base::time::SimTime;
 
 /// The true wall time at the start of every simulated run: 2023-11-14.
 pub const WALL_START: WallTime = WallTime::from_nanos(1_700_000_000_000_000_000);
@@ -16,17 +20,17 @@ pub const WALL_START: WallTime = WallTime::from_nanos(1_700_000_000_000_000_000)
 /// instant or later.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HostClock {
-    /// The true time at which the current drift rate began, in nanoseconds. `read_then` is the
-    /// monotonic clock's reading at that time.
-    since: u64,
+    /// The true time at which the current drift rate began. `read_then` is the monotonic clock's
+    /// reading at that time.
+    since: SimTime,
     read_then: u64,
     /// The rate at which the clocks run fast, in parts per million. Negative means slow.
     drift_ppm: i64,
     /// The nanoseconds by which the wall clock is ahead of `WALL_START` plus the monotonic reading.
     wall_offset: i64,
-    /// While the host is suspended: the true time at which the monotonic clock stopped, in
-    /// nanoseconds, and whether the wall clock stopped too.
-    stopped: Option<(u64, bool)>,
+    /// While the host is suspended: the true time at which the monotonic clock stopped and whether
+    /// the wall clock stopped too.
+    stopped: Option<(SimTime, bool)>,
 }
 
 const MILLION: u128 = 1_000_000;
@@ -34,15 +38,15 @@ const MILLION: u128 = 1_000_000;
 impl HostClock {
     /// Creates a clock without drift or offset.
     pub const fn right() -> Self {
-        Self { since: 0, read_then: 0, drift_ppm: 0, wall_offset: 0, stopped: None }
+        Self { since: SimTime::ZERO, read_then: 0, drift_ppm: 0, wall_offset: 0, stopped: None }
     }
 
-    /// Returns the readings of both clocks at the true (simulator) time `at`, in nanoseconds.
-    pub fn read(&self, at: u64) -> Now {
+    /// Returns the readings of both clocks at the true (simulator) time `at`.
+    pub fn read(&self, at: SimTime) -> Now {
         let mono = self.mono(at);
         let slept = match self.stopped {
             // The wall clock has kept running, so it also shows the time of the suspension.
-            Some((stopped_at, wall_stops)) if !wall_stops => at.saturating_sub(stopped_at),
+            Some((stopped_at, wall_stops)) if !wall_stops => nanos(at.since(stopped_at)),
             _ => 0,
         };
 
@@ -52,24 +56,23 @@ impl HostClock {
         Now { mono: Instant::from_nanos(mono), wall: WallTime::from_nanos(wall) }
     }
 
-    /// Returns the first true (simulator) time, in nanoseconds, at which the monotonic clock shows
-    /// `local` or later.
-    pub fn true_time(&self, local: Instant) -> u64 {
+    /// Returns the first true (simulator) time at which the monotonic clock shows `local` or later.
+    pub fn true_time(&self, local: Instant) -> SimTime {
         let Some(ahead) = local.as_nanos().checked_sub(self.read_then) else { return self.since };
         if self.stopped.is_some() {
-            return if ahead == 0 { self.since } else { u64::MAX };
+            return if ahead == 0 { self.since } else { SimTime::NEVER };
         }
         if self.drift_ppm == 0 {
-            return ahead.saturating_add(self.since);
+            return self.since + Duration::from_nanos(ahead);
         }
 
         let span = (u128::from(ahead) * MILLION).div_ceil(self.rate());
-        u64::try_from(span).unwrap_or(u64::MAX).saturating_add(self.since)
+        self.since + Duration::from_nanos(u64::try_from(span).unwrap_or(u64::MAX))
     }
 
-    /// Makes the clocks run `ppm` parts per million fast from the true time `at` on, in
-    /// nanoseconds. The rate is clamped to ±100,000.
-    pub fn drift(&mut self, at: u64, ppm: i64) {
+    /// Makes the clocks run `ppm` parts per million fast from the true time `at` on. The rate is
+    /// clamped to ±100,000.
+    pub fn drift(&mut self, at: SimTime, ppm: i64) {
         if self.stopped.is_none() {
             self.read_then = self.mono(at);
             self.since = at;
@@ -86,20 +89,20 @@ impl HostClock {
         self.wall_offset = self.wall_offset.saturating_add(nanos);
     }
 
-    /// Stops the monotonic clock at the true time `at`, in nanoseconds, as when the host is
-    /// suspended. With `wall_stops`, the wall clock stops too.
-    pub fn stop(&mut self, at: u64, wall_stops: bool) {
+    /// Stops the monotonic clock at the true time `at` as when the host is suspended. With
+    /// `wall_stops`, the wall clock stops too.
+    pub fn stop(&mut self, at: SimTime, wall_stops: bool) {
         self.read_then = self.mono(at);
         self.since = at;
         self.stopped = Some((at, wall_stops));
     }
 
-    /// Resumes the stopped clocks at the true time `at`, in nanoseconds. Does nothing if they run.
-    pub fn go_on(&mut self, at: u64) {
+    /// Resumes the stopped clocks at the true time `at`. Does nothing if they run.
+    pub fn go_on(&mut self, at: SimTime) {
         let Some((stopped_at, wall_stops)) = self.stopped.take() else { return };
         self.since = at;
         if !wall_stops {
-            let slept = i64::try_from(at.saturating_sub(stopped_at)).unwrap_or(i64::MAX);
+            let slept = i64::try_from(nanos(at.since(stopped_at))).unwrap_or(i64::MAX);
             self.wall_offset = self.wall_offset.saturating_add(slept);
         }
     }
@@ -113,7 +116,7 @@ impl HostClock {
         u128::try_from(1_000_000 + self.drift_ppm).expect("drift is clamped to a tenth")
     }
 
-    fn mono(&self, at: u64) -> u64 {
+    fn mono(&self, at: SimTime) -> u64 {
         if self.stopped.is_some() {
             return self.read_then;
         }
@@ -121,10 +124,10 @@ impl HostClock {
         // Most clocks do not drift, and a 128-bit division would be a large part of an event's
         // cost.
         if self.drift_ppm == 0 {
-            return self.read_then.saturating_add(at.saturating_sub(self.since));
+            return self.read_then.saturating_add(nanos(at.since(self.since)));
         }
 
-        let span = u128::from(at.saturating_sub(self.since)) * self.rate() / MILLION;
+        let span = at.since(self.since).as_nanos() * self.rate() / MILLION;
         self.read_then.saturating_add(u64::try_from(span).unwrap_or(u64::MAX))
     }
 }

@@ -10,6 +10,8 @@ use std::io::Write as _;
 use std::sync::Once;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
+use crate::base::host::HostId;
+
 /// The number of runs in progress. A thread that a story starts inherits no thread-local value, so
 /// only this count shows that its exit cuts a run short.
 static RUNS: AtomicUsize = AtomicUsize::new(0);
@@ -21,7 +23,7 @@ thread_local! {
     /// The seed of the run to which the thread belongs.
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
     /// The host whose code the thread runs, or `None` for the story.
-    static HOST: Cell<Option<u32>> = const { Cell::new(None) };
+    static HOST: Cell<Option<HostId>> = const { Cell::new(None) };
 }
 
 /// A guard that forbids exits until it is dropped.
@@ -46,7 +48,7 @@ impl Drop for NoExit {
 }
 
 /// Attributes an exit on this thread to `host`, or to the story for `None`.
-pub(crate) fn attribute_to(host: Option<u32>) {
+pub(crate) fn attribute_to(host: Option<HostId>) {
     HOST.set(host);
 }
 

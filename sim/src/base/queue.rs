@@ -3,10 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// A priority queue of events, ordered by their virtual time in nanoseconds.
+use crate::base::time::SimTime;
+
+/// A priority queue of events, ordered by their virtual time.
 #[derive(Debug)]
 pub struct Queue<T> {
-    heap: BinaryHeap<Reverse<(u64, u64, u32)>>,
+    heap: BinaryHeap<Reverse<(SimTime, u64, u32)>>,
     slots: Vec<Option<T>>,
     free: Vec<u32>,
     count: u64,
@@ -27,7 +29,7 @@ impl<T> Queue<T> {
     }
 
     /// Schedules `event` for the time `at`.
-    pub fn push(&mut self, at: u64, event: T) {
+    pub fn push(&mut self, at: SimTime, event: T) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 events wait")
@@ -38,12 +40,12 @@ impl<T> Queue<T> {
     }
 
     /// Returns the time and the sequence number of the next event, without removing it.
-    pub fn next(&self) -> Option<(u64, u64)> {
+    pub fn next(&self) -> Option<(SimTime, u64)> {
         self.heap.peek().map(|&Reverse((at, order, _))| (at, order))
     }
 
     /// Removes and returns the next event with its time, unless it is later than `until`.
-    pub fn pop(&mut self, until: u64) -> Option<(u64, T)> {
+    pub fn pop(&mut self, until: SimTime) -> Option<(SimTime, T)> {
         let &Reverse((at, _, slot)) = self.heap.peek()?;
         if at > until {
             return None;

@@ -84,9 +84,11 @@ pub fn parse_seeds(text: &str) -> Option<Range<u64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::host::HostId;
+    use crate::base::time::SimTime;
     use crate::base::trace::record::RecordKind;
 
-    fn note(at: u64, text: &str) -> Record {
+    fn note(at: SimTime, text: &str) -> Record {
         Record { at, node: Some(1), what: RecordKind::Note { text: text.into() } }
     }
 

@@ -30,6 +30,8 @@ use chinwag_core::time::{Instant, Now};
 use self::jobs::Sleeper;
 use super::clock::HostClock;
 use super::pool::lock;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 
 /// Gives each simulated host its own system clocks and seeded randomness. Write it once in a test
 /// binary, and never in a real program.
@@ -80,11 +82,11 @@ thread_local! {
 pub struct System {
     seed: u64,
     /// The host whose code is running, or `None` while the test function itself runs.
-    current: Option<u32>,
+    current: Option<HostId>,
     now: Now,
     /// The number of clock readings since the last call of `enter`.
     readings: u32,
-    hosts: BTreeMap<Option<u32>, Host>,
+    hosts: BTreeMap<Option<HostId>, Host>,
     /// The threads of blocking jobs that sleep, in the order in which they began to.
     sleepers: VecDeque<Sleeper>,
     /// The time that the running job of `Disk::unblock` has slept.
@@ -95,7 +97,7 @@ pub struct System {
 /// A sleep or an expired wait of a host's thread that has held up nothing.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sleep {
-    pub(crate) host: u32,
+    pub(crate) host: HostId,
     pub(crate) time: Duration,
 }
 
@@ -152,7 +154,7 @@ impl System {
     }
 
     /// Records a sleep of `host` that has held up nothing.
-    fn note_lost_sleep(&mut self, host: Option<u32>, time: Duration) {
+    fn note_lost_sleep(&mut self, host: Option<HostId>, time: Duration) {
         let longest = self.longest_sleep.map_or(Duration::ZERO, |sleep| sleep.time);
         if let Some(host) = host
             && time > longest
@@ -174,7 +176,7 @@ impl System {
     }
 
     fn new(seed: u64) -> Self {
-        let now = HostClock::right().read(0);
+        let now = HostClock::right().read(SimTime::ZERO);
         let hosts = [(None, Host::default())].into();
         Self {
             seed,
@@ -237,7 +239,7 @@ fn with_flag<T>(flag: &'static LocalKey<Cell<bool>>, value: bool, work: impl FnO
 }
 
 /// Makes `host` the current one. `now` reads its clocks.
-pub(crate) fn enter(host: Option<u32>, now: impl FnOnce() -> Now) {
+pub(crate) fn enter(host: Option<HostId>, now: impl FnOnce() -> Now) {
     System::with(|system| {
         system.current = host;
         system.now = now();

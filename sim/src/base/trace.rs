@@ -16,6 +16,9 @@ use chinwag_core::rng::mix;
 use self::record::{Record, write_lines};
 use self::timeline::{Heading, page};
 
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
+
 /// A rolling 128-bit hash of every event of a run, in order. Two runs with the same hash had the
 /// same events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,15 +30,15 @@ pub struct TraceHash {
 impl TraceHash {
     /// Adds one event to the hash. `at` is its time, `what` encodes its kind and node, and
     /// `contents` is a digest of its data.
-    pub fn add(&mut self, at: u64, what: u64, contents: u64) {
-        let word = mix(at ^ mix(what)).wrapping_add(contents);
+    pub fn add(&mut self, at: SimTime, what: u64, contents: u64) {
+        let word = mix(at.as_nanos() ^ mix(what)).wrapping_add(contents);
         self.lanes[0] = mix(self.lanes[0] ^ word);
         self.lanes[1] = (self.lanes[1].rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.count += 1;
     }
 
     /// Adds to the hash that the view of `node` now holds the record `member`.
-    pub fn add_view(&mut self, at: u64, node: u32, member: &Member) {
+    pub fn add_view(&mut self, at: SimTime, node: HostId, member: &Member) {
         let life = mix(member.epoch.get() << 2 | member.state as u64);
         let claim = life ^ u64::from(member.incarnation.get()) ^ mix(member.id.get());
         self.add(at, 8 << 32 | u64::from(node), claim);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::world::World;
-use crate::base::clock::nanos;
+use crate::base::time::SimTime;
 use crate::fault::{Fault, HostFault, Mistake, Quality, Scheduled, Timed};
 
 /// A change to a host's clock: a step of its wall clock, and a drift rate.
@@ -36,19 +36,19 @@ impl ClockChange {
 /// A builder that schedules one fault at a given virtual time.
 pub struct At {
     world: World,
-    at: u64,
-    lasts: Option<u64>,
+    at: SimTime,
+    lasts: Option<Duration>,
 }
 
 impl At {
     pub(super) fn new(world: World, time: Duration) -> Self {
-        Self { world, at: nanos(time), lasts: None }
+        Self { world, at: SimTime::after(time), lasts: None }
     }
 
     /// Makes the fault end after `time`, instead of at `World::calm`.
     #[must_use]
     pub fn lasting(mut self, time: Duration) -> Self {
-        self.lasts = Some(nanos(time));
+        self.lasts = Some(time);
         self
     }
 
@@ -129,8 +129,8 @@ impl At {
         self.world.orders(|orders| orders.faults.push(scheduled));
     }
 
-    fn until(&self) -> u64 {
-        self.lasts.map_or(u64::MAX, |lasts| self.at.saturating_add(lasts))
+    fn until(&self) -> SimTime {
+        self.lasts.map_or(SimTime::NEVER, |lasts| self.at + lasts)
     }
 }
 

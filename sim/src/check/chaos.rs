@@ -1,6 +1,7 @@
 //! [`World::chaos`]: random faults.
 
 use super::world::World;
+use crate::base::host::HostId;
 use crate::fault::Chaos;
 
 impl World {
@@ -43,7 +44,8 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
     pub fn original_host(&self, host: u32) -> u32 {
+        let host = HostId::new(host);
         self.require_host(host);
-        self.engine().state().host_state(host).replaces.unwrap_or(host)
+        self.engine().state().host_state(host).replaces.unwrap_or(host).get()
     }
 }

@@ -7,6 +7,7 @@ use chinwag::Node;
 use chinwag::cluster::{Epoch, WeakNode};
 
 use super::world::{IfRunning, World};
+use crate::base::host::HostId;
 use crate::base::pool::lock;
 use crate::node::Hook;
 
@@ -15,7 +16,7 @@ use crate::node::Hook;
 /// frees its resources for the next one. Clones share the values.
 pub struct Handles<T> {
     pub(super) world: World,
-    by_host: Arc<Mutex<BTreeMap<u32, Entry<T>>>>,
+    by_host: Arc<Mutex<BTreeMap<HostId, Entry<T>>>>,
 }
 
 struct Entry<T> {
@@ -28,7 +29,7 @@ struct Entry<T> {
 /// A guard whose drop drops the value of `host`.
 pub(super) struct ValueGuard<T> {
     handles: Handles<T>,
-    host: u32,
+    host: HostId,
 }
 
 impl<T> Drop for ValueGuard<T> {
@@ -64,7 +65,7 @@ impl<T> Handles<T> {
         Self { world, by_host: Arc::default() }
     }
 
-    pub(super) fn put(&self, host: u32, node: &Node, handle: T) {
+    pub(super) fn put(&self, host: HostId, node: &Node, handle: T) {
         let process = Process { node: node.downgrade(), epoch: node.epoch() };
         let entry = Entry { process: Some(process), value: Some(handle) };
         let old = lock(&self.by_host).insert(host, entry);
@@ -73,23 +74,23 @@ impl<T> Handles<T> {
     }
 
     /// Stores the value of the program on `host`, until its [guard](Handles::guard) is dropped.
-    pub(super) fn put_of_program(&self, host: u32, value: T) {
+    pub(super) fn put_of_program(&self, host: HostId, value: T) {
         let old = lock(&self.by_host).insert(host, Entry { process: None, value: Some(value) });
         drop(old);
     }
 
-    pub(super) fn guard(&self, host: u32) -> ValueGuard<T> {
+    pub(super) fn guard(&self, host: HostId) -> ValueGuard<T> {
         ValueGuard { handles: self.clone(), host }
     }
 
-    pub(super) fn has(&self, host: u32) -> bool {
+    pub(super) fn has(&self, host: HostId) -> bool {
         lock(&self.by_host).contains_key(&host)
     }
 
     /// Removes and returns the handle of `host`, so that the caller can drop it. Returns `None` in
     /// the same cases as [`Handles::get`].
     pub fn take(&self, host: u32) -> Option<T> {
-        self.with_value(host, Option::take)
+        self.with_value(HostId::new(host), Option::take)
     }
 
     /// Starts a process on `host` like [`World::start`], but waits until its program or `boot` has
@@ -99,6 +100,7 @@ impl<T> Handles<T> {
     /// If there is no such host, or it is lost. The test fails after a wait of five minutes, unless
     /// a fault explains it as for [`World::processes`].
     pub async fn start(&self, host: u32) {
+        let host = HostId::new(host);
         self.world.start_process(host, IfRunning::Keep).await;
         self.wait_for(host).await;
     }
@@ -108,19 +110,24 @@ impl<T> Handles<T> {
     /// # Panics
     /// As [`Handles::start`].
     pub async fn restart(&self, host: u32) {
+        let host = HostId::new(host);
         self.world.start_process(host, IfRunning::Restart).await;
         self.wait_for(host).await;
     }
 
     /// Waits until the process on `host` has returned its value.
-    async fn wait_for(&self, host: u32) {
+    async fn wait_for(&self, host: HostId) {
         let has_returned = || self.with_value(host, |_| Some(())).is_some();
         self.world.wait_for_start(host, has_returned).await;
     }
 
     /// Calls `act` on the value of `host`, if the current process has returned one.
-    fn with_value<U>(&self, host: u32, act: impl FnOnce(&mut Option<T>) -> Option<U>) -> Option<U> {
-        let node = self.world.node(host);
+    fn with_value<U>(
+        &self,
+        host: HostId,
+        act: impl FnOnce(&mut Option<T>) -> Option<U>,
+    ) -> Option<U> {
+        let node = self.world.node(host.get());
         let mut by_host = lock(&self.by_host);
         let entry = by_host.get_mut(&host)?;
 
@@ -150,6 +157,6 @@ impl<T: Clone> Handles<T> {
     /// Returns a clone of the handle of `host`. Returns `None` if no process runs there, its
     /// start has not finished, or its handle was taken.
     pub fn get(&self, host: u32) -> Option<T> {
-        self.with_value(host, |value| value.clone())
+        self.with_value(HostId::new(host), |value| value.clone())
     }
 }

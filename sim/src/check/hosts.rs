@@ -9,6 +9,7 @@ use chinwag::Node;
 
 use super::at::At;
 use super::world::{IfRunning, Orders, World, millis};
+use crate::base::host::HostId;
 use crate::disk::Disk;
 use crate::fault::{DiskFault, HostFault};
 use crate::network::Regions;
@@ -83,8 +84,9 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
     pub async fn start(&self, index: u32) -> Node {
-        self.start_process(index, IfRunning::Keep).await;
-        self.wait_for_node(index).await
+        let host = HostId::new(index);
+        self.start_process(host, IfRunning::Keep).await;
+        self.wait_for_node(host).await
     }
 
     /// [Kills](At::kill) the process on host `index`, if one runs, and [starts](World::start)
@@ -93,8 +95,9 @@ impl World {
     /// # Panics
     /// As [`World::start`].
     pub async fn restart(&self, index: u32) -> Node {
-        self.start_process(index, IfRunning::Restart).await;
-        self.wait_for_node(index).await
+        let host = HostId::new(index);
+        self.start_process(host, IfRunning::Restart).await;
+        self.wait_for_node(host).await
     }
 
     /// Returns the disk of host `index`, for the process that runs there, or for the next process
@@ -104,8 +107,9 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
     pub fn disk(&self, index: u32) -> Disk {
-        self.require_host(index);
-        Disk::new(self.engine().clone(), index)
+        let host = HostId::new(index);
+        self.require_host(host);
+        Disk::new(self.engine().clone(), host)
     }
 
     /// Returns [`World::disk`] of the host that `node` runs on. It is meant for `boot`.
@@ -116,7 +120,7 @@ impl World {
         let addrs = [node.local_addr(), node.advertised_addr()];
         let owner = |addr| self.engine().state().env.network.addresses.owner(addr);
         let host = addrs.into_iter().find_map(owner).expect("the node runs in this world");
-        self.disk(host)
+        self.disk(host.get())
     }
 
     /// Calls `hook` with the index of each host whose process crashes, before its tasks and
@@ -125,25 +129,25 @@ impl World {
     ///
     /// Unlike a real crash, a simulated crash runs `Drop`.
     pub fn on_crash(&self, hook: impl Fn(u32) + Send + Sync + 'static) {
-        self.orders(|orders| orders.on_crash.push(Arc::new(hook)));
+        self.orders(|orders| orders.on_crash.push(Arc::new(move |host| hook(host.get()))));
     }
 
-    pub(super) async fn start_process(&self, index: u32, if_running: IfRunning) {
-        self.require_host(index);
+    pub(super) async fn start_process(&self, host: HostId, if_running: IfRunning) {
+        self.require_host(host);
 
         // Let 1 ms pass, so that earlier requests take effect first and the new process gets a new
         // epoch.
         self.run_for(millis(1)).await;
 
         // The simulator's loop removes the entry when it carries out the start.
-        let start = (index, if_running);
+        let start = (host, if_running);
         self.orders(|orders| orders.starts.push(start));
         self.wait_until(|orders| if orders.starts.contains(&start) { None } else { Some(()) })
             .await;
     }
 
-    async fn wait_for_node(&self, index: u32) -> Node {
-        self.wait_until(|orders| orders.nodes.get(&index).cloned()).await
+    async fn wait_for_node(&self, host: HostId) -> Node {
+        self.wait_until(|orders| orders.nodes.get(&host).cloned()).await
     }
 
     /// Waits until `find` returns a value. It is called whenever a process or node starts or ends.
@@ -160,14 +164,14 @@ impl World {
         .await
     }
 
-    pub(super) fn require_host(&self, index: u32) {
+    pub(super) fn require_host(&self, host: HostId) {
         let hosts = self.engine().state().env.hosts.len();
-        assert!((index as usize) < hosts, "{}", no_host(index, hosts));
+        assert!(host.index() < hosts, "{}", no_host(host, hosts));
     }
 }
 
-pub(super) fn no_host(index: u32, hosts: usize) -> String {
-    format!("there is no host {index} among {hosts}, counted from 0: see `World::spare_hosts`")
+pub(super) fn no_host(host: HostId, hosts: usize) -> String {
+    format!("there is no host {host} among {hosts}, counted from 0: see `World::spare_hosts`")
 }
 
 impl At {

@@ -3,6 +3,7 @@
 use chinwag_core::excerpt;
 
 use super::world::World;
+use crate::base::host::HostId;
 
 impl World {
     /// Makes the DNS name `name` resolve to the addresses of `hosts`, whether or not they run. A
@@ -21,7 +22,11 @@ impl World {
             excerpt(name)
         );
 
-        let hosts = Vec::from_iter(hosts);
+        self.name_hosts(name, hosts.into_iter().map(HostId::new).collect());
+    }
+
+    #[track_caller]
+    pub(super) fn name_hosts(&self, name: &str, hosts: Vec<HostId>) {
         if self.has_cluster() {
             for &host in &hosts {
                 self.require_host(host);

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::base::time::SimTime;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Record;
-use crate::checker::Violation;
 use crate::checker::finding::Finding;
+use crate::checker::{Oracle, Violation};
 use crate::fault::{Concern, Fault, FaultKind, Scheduled};
 use crate::node::Terminations;
 
@@ -14,44 +15,45 @@ use crate::node::Terminations;
 /// schedules itself count from 0, so their numbers are the same for every seed.
 pub(super) const SWARM_FIRST: usize = 1_000;
 
-/// The identity of a failure, by which two failing runs are compared. See [`Failed::what`].
-pub(super) type FailureKey = (&'static str, Option<String>);
+/// The identity of a failure, by which two failing runs are compared. See [`Failed::key`].
+pub(super) type FailureKey = (Oracle, Option<String>);
 
 /// The failure of one run of a test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Failed {
-    /// The violated oracle, or the oracle name `test` if the test itself failed.
+    /// The violated oracle, which is [`Oracle::Test`] if the test itself failed.
     pub(super) violation: Violation,
     /// The file, line and column of the panic, if the failure is one.
     pub(super) place: Option<String>,
-    /// The virtual time of the failure, in nanoseconds.
-    pub(super) at: u64,
+    /// The virtual time of the failure.
+    pub(super) at: SimTime,
 }
 
 impl Failed {
     /// Returns the failure for two runs of one seed that differ. `at` is the virtual time at which
-    /// the first ended, in nanoseconds.
-    pub(super) fn of_two_runs(at: u64) -> Self {
+    /// the first ended.
+    pub(super) fn of_two_runs(at: SimTime) -> Self {
         let detail = "two runs of this seed were not the same".into();
-        Self { violation: Violation { oracle: "determinism", detail }, place: None, at }
+        Self { violation: Violation { oracle: Oracle::Determinism, detail }, place: None, at }
     }
 
     /// Returns whether the failure is only that two runs of one seed differed.
     pub(super) fn is_of_two_runs(&self) -> bool {
-        self.violation.oracle == "determinism"
+        self.violation.oracle == Oracle::Determinism
     }
 
     /// Returns whether each run with this failure takes long: a job does not end, or a task spins.
     pub(super) fn is_slow_to_repeat(&self) -> bool {
-        matches!(self.violation.oracle, "blocking" | "spin")
+        matches!(self.violation.oracle, Oracle::Blocking | Oracle::Spin)
     }
 
     /// Returns the key that is equal for two runs with the same failure: the oracle, and either the
-    /// panic's location or the description of the wait that timed out.
-    pub(super) fn what(self) -> FailureKey {
+    /// panic's location or the description of the wait that timed out. That description ends at
+    /// the first colon, after which a report lists the waiting tasks.
+    pub(super) fn key(self) -> FailureKey {
         let Violation { oracle, detail } = self.violation;
         match self.place {
-            None if oracle == "test" => (oracle, detail.split(':').next().map(str::to_owned)),
+            None if oracle == Oracle::Test => (oracle, detail.split(':').next().map(str::to_owned)),
             place => (oracle, place),
         }
     }
@@ -59,7 +61,7 @@ impl Failed {
 
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = std::time::Duration::from_nanos(self.at).as_secs_f64();
+        let at = self.at.as_secs_f64();
         write!(f, "{}\n  at {at:.6} s of virtual time", self.violation)?;
         if let Some(place) = &self.place {
             write!(f, ", {place}")?;
@@ -126,8 +128,8 @@ pub(super) struct StoryOutcome {
     pub(super) lines: Vec<String>,
     /// The label of each host in the timeline.
     pub(super) lanes: Vec<String>,
-    /// The virtual time at which the run ended, in nanoseconds.
-    pub(super) ended_at: u64,
+    /// The virtual time at which the run ended.
+    pub(super) ended_at: SimTime,
     /// The warnings about parts of the test that have no effect.
     pub(super) warnings: Vec<(Concern, String)>,
     /// The number of faults that have begun, for each kind that a chaos has allowed.

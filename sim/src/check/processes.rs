@@ -9,6 +9,7 @@ use chinwag_core::membership::Membership;
 
 use super::handles::Handles;
 use super::world::{ClusterOrder, World};
+use crate::base::host::HostId;
 use crate::checker::views::Word;
 use crate::disk::Disk;
 use crate::node::{Program, StackReport, Startup, Supervisor, VirtualTimer};
@@ -69,7 +70,7 @@ impl World {
         let program: Program = Arc::new(move |host| {
             let world = own_handles.world.clone();
             let number = world.engine().state().host_state(host).process;
-            let disk = world.disk(host);
+            let disk = world.disk(host.get());
             let guard = own_handles.guard(host);
             let running = main(Process { handles: own_handles.clone(), host, number, disk });
 
@@ -101,7 +102,7 @@ impl World {
 /// to the story. Clones are cheap.
 pub struct Process<T> {
     handles: Handles<T>,
-    host: u32,
+    host: HostId,
     /// The number of the process among those of its host.
     number: u32,
     disk: Disk,
@@ -110,12 +111,12 @@ pub struct Process<T> {
 impl<T> Process<T> {
     /// Returns the index of the host.
     pub const fn host(&self) -> u32 {
-        self.host
+        self.host.get()
     }
 
     /// Returns [`World::original_host`] of this host. Choose the program's role by it.
     pub fn original_host(&self) -> u32 {
-        self.handles.world.original_host(self.host)
+        self.handles.world.original_host(self.host())
     }
 
     /// Returns the host's disk.

@@ -8,7 +8,6 @@ use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use super::coverage::Coverage;
 use super::outcome::{Failed, StoryOutcome};
@@ -19,6 +18,7 @@ use super::token::{Chance, Token};
 use crate::base::pool::lock;
 use crate::base::repeat::{causes, difference};
 use crate::base::shell::quoted;
+use crate::base::time::SimTime;
 use crate::base::trace::timeline::Heading;
 use crate::base::trace::{TraceHash, short_digest, write_timeline, write_trace};
 use crate::fault::{Concern, Scheduled};
@@ -225,7 +225,7 @@ impl Test {
         seed: u64,
     ) {
         let run = ("seed", seed.to_string());
-        let left = self.leave(outcome, failed.violation.oracle, Some(replay), run);
+        let left = self.leave(outcome, failed.violation.oracle.name(), Some(replay), run);
         writeln!(text, "  {left}{note}").expect(TAKES_ALL);
         fail(text);
     }
@@ -344,10 +344,10 @@ fn causes_of(text: &mut String, token: &Token, outcome: &StoryOutcome, needed: O
 
 /// Describes `fault` with its times, and with its kind if a chaos has drawn it.
 fn describe_fault(fault: &Scheduled) -> String {
-    let at = Duration::from_nanos(fault.timed.at);
+    let at = fault.timed.at;
     let time = match fault.timed.until {
-        u64::MAX => format!("{at:?} to the calm"),
-        until => format!("{at:?} to {:?}", Duration::from_nanos(until)),
+        SimTime::NEVER => format!("{at:?} to the calm"),
+        until => format!("{at:?} to {until:?}"),
     };
     let kind = fault.of_chaos.map(|mark| format!(" ({:?})", mark.kind)).unwrap_or_default();
     format!("{time}: {fault}{kind}")

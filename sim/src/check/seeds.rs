@@ -22,6 +22,7 @@ use crate::base::pool::{self, isolated, lock};
 use crate::base::progress::Progress;
 use crate::base::repeat::{Twice, parse_seeds};
 use crate::base::system::overrides;
+use crate::base::time::SimTime;
 use crate::base::trace::TraceHash;
 use crate::checker::finding::Finding;
 
@@ -210,9 +211,9 @@ fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
         let input = RunInput { traces: true, ..input.clone() };
         isolated(|| quietly(|| run_story(&input, story)))
     };
-    let what = first.clone().what();
+    let what = first.clone().key();
     let fails_alike =
-        |outcome: &StoryOutcome| outcome.failed.clone().map(Failed::what).as_ref() == Some(&what);
+        |outcome: &StoryOutcome| outcome.failed.clone().map(Failed::key).as_ref() == Some(&what);
     let rerun = |number: usize| {
         say(&format!("rerun {number} of seed {seed} begins here"));
         traced(&RunInput::of(seed))
@@ -295,7 +296,7 @@ fn check_input<S: Future<Output = ()>>(test: &Test, bytes: &[u8], story: impl Fn
     test.warn_of_input(&outcome);
 
     if let Some(failed) = &outcome.failed {
-        let left = test.leave_input(bytes, &outcome, failed.violation.oracle);
+        let left = test.leave_input(bytes, &outcome, failed.violation.oracle.name());
         panic!("{failed}\n    {}\n  {left}", outcome.lines.join("\n    "));
     }
 }
@@ -350,7 +351,11 @@ fn run_seeds(
 
 /// Repeats a run that has passed with the trace `hash`, at the virtual time `ended_at`. Returns a
 /// failure if the repetition fails or differs.
-fn run_again(mut hash: TraceHash, ended_at: u64, run: impl Fn() -> StoryOutcome) -> Option<Failed> {
+fn run_again(
+    mut hash: TraceHash,
+    ended_at: SimTime,
+    run: impl Fn() -> StoryOutcome,
+) -> Option<Failed> {
     let mut again = run();
 
     // Each new `HashMap` increments its thread's hash key. A run that initialises a lazy static

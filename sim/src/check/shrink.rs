@@ -13,9 +13,9 @@ use std::time::Duration;
 use super::outcome::{Failed, FailureKey, SWARM_FIRST, StoryOutcome};
 use super::story::{BoxedStory, Cutoff, RunInput, run_story};
 use super::token::{Chance, KeptFault, Token};
-use crate::base::clock::nanos;
 use crate::base::deadline::Deadline;
 use crate::base::minimise::{Minimised, Parts, TIME_MAX, TimeLimit, minimise_while};
+use crate::base::time::SimTime;
 use crate::fault::Scheduled;
 
 /// The most runs spent on shrinking a failing seed, which take some seconds. Each may need one more
@@ -25,7 +25,7 @@ const RUNS_MAX: usize = 150;
 const NEIGHBOURS: u64 = 4;
 /// A run is abandoned after this multiple of the failing run's virtual time, plus [`SLACK`].
 /// Without one of its faults, a story can wait for that fault's effect for a virtual hour.
-const LONGER_MAX: u64 = 3;
+const LONGER_MAX: u32 = 3;
 const SLACK: Duration = Duration::from_secs(60);
 
 /// The result of shrinking a failing run.
@@ -70,21 +70,21 @@ pub(super) fn shrink(input: &RunInput, story: &BoxedStory<'_>) -> Shrunk {
     let mut limit = TimeLimit::start();
     let deadline = Deadline::after(TIME_MAX);
     let outcome = run_story(input, story);
-    let runner = Runner { story, usual: outcome.ended_at, deadline };
+    let runner = Runner { story, usual: outcome.ended_at.elapsed(), deadline };
     let original = input.token.clone();
 
     // A candidate counts only if it fails at the same assertion or oracle.
-    let what = outcome.failed.map(Failed::what);
+    let key = outcome.failed.map(Failed::key);
     let kept = keep_all(&outcome.faults);
     let all =
         RunInput { token: Token { kept: Some(kept), ..input.token.clone() }, ..input.clone() };
-    let control = Control::find(input.token.seed, what.as_ref(), runner);
+    let control = Control::find(input.token.seed, key.as_ref(), runner);
 
     let mut needed = Needed::default();
     let mut smallest = all.token.clone();
     let mut fails = |input: &RunInput| {
         let outcome = runner.run(&input.token);
-        let is_alike = what.is_some() && outcome.failed.map(Failed::what) == what;
+        let is_alike = key.is_some() && outcome.failed.map(Failed::key) == key;
         let proves = || control.as_ref().is_none_or(|control| control.passes(&input.token));
         let is_smaller = is_alike && proves();
 
@@ -130,14 +130,14 @@ fn named(token: &Token) -> Vec<KeptFault> {
 #[derive(Clone, Copy)]
 struct Runner<'a, 's> {
     story: &'a BoxedStory<'s>,
-    /// The virtual time of the run that the variants are made from, in nanoseconds.
-    usual: u64,
+    /// The virtual time of the run that the variants are made from.
+    usual: Duration,
     deadline: Deadline,
 }
 
 impl Runner<'_, '_> {
     fn run(self, token: &Token) -> StoryOutcome {
-        let at = self.usual.saturating_mul(LONGER_MAX).saturating_add(nanos(SLACK));
+        let at = SimTime::after(self.usual.saturating_mul(LONGER_MAX)) + SLACK;
         let cutoff = Some(Cutoff { at, deadline: self.deadline });
         run_story(&RunInput { token: token.clone(), traces: false, cutoff }, self.story)
     }
@@ -149,14 +149,14 @@ struct Control<'a, 's> {
     token: Token,
     runner: Runner<'a, 's>,
     /// The failure of the seed that is being shrunk.
-    what: Option<&'a FailureKey>,
+    key: Option<&'a FailureKey>,
     /// A cache of the tokens already run, and whether each passed.
     tried: RefCell<Vec<(Token, bool)>>,
 }
 
 impl<'a, 's> Control<'a, 's> {
     /// Returns the nearest passing seed below `seed`, or else above it, within `NEIGHBOURS` seeds.
-    fn find(seed: u64, what: Option<&'a FailureKey>, failing: Runner<'a, 's>) -> Option<Self> {
+    fn find(seed: u64, key: Option<&'a FailureKey>, failing: Runner<'a, 's>) -> Option<Self> {
         let before = (seed.saturating_sub(NEIGHBOURS)..seed).rev();
         let after = (1..=NEIGHBOURS).filter_map(|more| seed.checked_add(more));
 
@@ -166,11 +166,12 @@ impl<'a, 's> Control<'a, 's> {
             }
 
             // A seed that passes can take far longer than one that fails early.
-            let outcome = Runner { usual: u64::MAX, ..failing }.run(&Token::of(seed));
+            let outcome = Runner { usual: Duration::MAX, ..failing }.run(&Token::of(seed));
             if outcome.failed.is_none() {
                 let token = Token { kept: Some(keep_all(&outcome.faults)), ..Token::of(seed) };
-                let runner = Runner { usual: failing.usual.max(outcome.ended_at), ..failing };
-                return Some(Self { token, runner, what, tried: RefCell::default() });
+                let runner =
+                    Runner { usual: failing.usual.max(outcome.ended_at.elapsed()), ..failing };
+                return Some(Self { token, runner, key, tried: RefCell::default() });
             }
         }
         None
@@ -192,7 +193,7 @@ impl<'a, 's> Control<'a, 's> {
         }
 
         let outcome = self.runner.run(&token);
-        let passes = outcome.failed.map(Failed::what).as_ref() != self.what;
+        let passes = outcome.failed.map(Failed::key).as_ref() != self.key;
         self.tried.borrow_mut().push((token, passes));
         passes
     }

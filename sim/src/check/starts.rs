@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::world::{LOOK_EVERY, World, millis, secs};
+use crate::base::host::HostId;
 use crate::node::Obstacle;
 
 /// The longest wait for a start that no fault hinders.
@@ -13,9 +14,9 @@ impl World {
     pub(super) async fn wait_for_first_starts(
         &self,
         count: usize,
-        has_started: impl Fn(u32) -> bool,
+        has_started: impl Fn(HostId) -> bool,
     ) {
-        for host in (0..).take(count) {
+        for host in HostId::all(count) {
             let is_done = || has_started(host) || self.obstacle(host) == Some(Obstacle::Stopped);
             self.wait_for_start(host, is_done).await;
             if !is_done() {
@@ -27,7 +28,7 @@ impl World {
 
     /// Waits until the start of `host` `is_done`. After [`STARTS_WITHIN`] without a temporary
     /// obstacle, it returns if there is another obstacle, and otherwise fails the test.
-    pub(super) async fn wait_for_start(&self, host: u32, is_done: impl Fn() -> bool) {
+    pub(super) async fn wait_for_start(&self, host: HostId, is_done: impl Fn() -> bool) {
         let began = self.now();
         let mut deadline = began + STARTS_WITHIN;
 
@@ -46,11 +47,11 @@ impl World {
     }
 
     /// Waits like [`World::wait_for_first_starts`], but for `boot`, which may take a minute.
-    pub(super) async fn wait_for_boots(&self, count: usize, has_booted: impl Fn(u32) -> bool) {
+    pub(super) async fn wait_for_boots(&self, count: usize, has_booted: impl Fn(HostId) -> bool) {
         let is_done = |host| has_booted(host) || self.obstacle(host) == Some(Obstacle::Stopped);
         let mut deadline = self.now() + secs(60);
 
-        while let Some(host) = (0..).take(count).find(|&host| !is_done(host)) {
+        while let Some(host) = HostId::all(count).find(|&host| !is_done(host)) {
             match self.obstacle(host) {
                 Some(Obstacle::Temporary) => deadline = self.now() + secs(60),
                 _ if self.now() < deadline => {}
@@ -63,7 +64,7 @@ impl World {
 
     /// Returns the obstacle that the simulator's loop has found at the previous call for `host`,
     /// and asks it to look again.
-    pub(super) fn obstacle(&self, host: u32) -> Option<Obstacle> {
+    pub(super) fn obstacle(&self, host: HostId) -> Option<Obstacle> {
         self.orders(|orders| {
             orders.awaited_starts.push(host);
             orders.obstacles.get(&host).copied().flatten()

@@ -21,21 +21,22 @@ use super::starts::STARTS_WITHIN;
 use super::token::{Token, Without};
 use super::world::{ClusterOrder, IfRunning, Look, Orders, Swarm, WAIT_MAX, World};
 use crate::base::choices::{Choices, Seeded};
-use crate::base::clock::nanos;
 use crate::base::deadline::Deadline;
 use crate::base::exits::NoExit;
+use crate::base::host::HostId;
 use crate::base::panics::{Panic, caught, inherit_quietness, take_last, take_tokio_misuse};
 use crate::base::pool::isolated;
 use crate::base::system::{self, overrides};
+use crate::base::time::SimTime;
 use crate::checker::finding::Finding;
-use crate::checker::{Check, Violation, ensure};
+use crate::checker::{Check, Oracle, Violation, ensure};
 use crate::fault::swarm;
 use crate::fault::{Concern, Fault, Mistake, Plan, Scheduled};
 use crate::node::bridge::{BLOCKS_MAX, EventLoop, TokioFailure, enter_ended_runtime};
 use crate::node::{Cluster, Setup, Unended, owner};
 
-/// The interval between the starts of two nodes, in nanoseconds.
-const START_EVERY: u64 = 10_000_000;
+/// The interval between the starts of two nodes.
+const START_EVERY: Duration = Duration::from_millis(10);
 /// The number of polls at one instant at which a test with tokio is warned of a busy loop.
 const POLLS_TO_WARN: u32 = 20_000;
 /// The number of last log lines that the report of a failing seed shows.
@@ -59,8 +60,8 @@ pub(super) struct RunInput {
 /// The times at which a run is abandoned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cutoff {
-    /// The virtual time, in nanoseconds.
-    pub(super) at: u64,
+    /// The virtual time.
+    pub(super) at: SimTime,
     pub(super) deadline: Deadline,
 }
 
@@ -144,7 +145,7 @@ fn run_in<F: Future<Output = ()>>(
     let Some(order) = order else {
         let detail = "the test waits for something outside of the world; `World::cluster` comes \
                       first, and no timer or task runs before it";
-        return failed_before(Violation { oracle: "test", detail: detail.into() }, None);
+        return failed_before(Violation { oracle: Oracle::Test, detail: detail.into() }, None);
     };
 
     let mut story_run = StoryRun::new(input, &world, order, choices);
@@ -175,7 +176,7 @@ fn run_in<F: Future<Output = ()>>(
     if outcome.failed.is_none()
         && let Some(detail) = tasks.iter().find_map(Unended::waits_outside)
     {
-        let violation = Violation { oracle: "outside", detail };
+        let violation = Violation { oracle: Oracle::Outside, detail };
         outcome.failed = Some(Failed { violation, place: None, at: outcome.ended_at });
     }
     outcome
@@ -206,11 +207,14 @@ fn passed_before(world: &World, tokio: Option<&EventLoop>) -> StoryOutcome {
 }
 
 fn failed_before(violation: Violation, place: Option<String>) -> StoryOutcome {
-    StoryOutcome { failed: Some(Failed { violation, place, at: 0 }), ..StoryOutcome::default() }
+    StoryOutcome {
+        failed: Some(Failed { violation, place, at: SimTime::ZERO }),
+        ..StoryOutcome::default()
+    }
 }
 
 fn panic_of(panic: &Panic) -> Violation {
-    Violation { oracle: "test", detail: panic.message.clone() }
+    Violation { oracle: Oracle::Test, detail: panic.message.clone() }
 }
 
 /// The source of a fault.
@@ -228,7 +232,7 @@ struct Requests {
     swarm: Option<(Duration, Swarm)>,
     is_calm: bool,
     look_waiters: Vec<Waker>,
-    shut_down: Vec<u32>,
+    shut_down: Vec<HostId>,
 }
 
 impl Requests {
@@ -262,8 +266,8 @@ struct StoryRun<'a> {
     partitions: Partitions,
     /// The file, line and column of the panic that ended the run, if any.
     place: Option<String>,
-    /// The true time, in nanoseconds, after which the test is stuck unless something wakes it.
-    stuck_at: u64,
+    /// The true time after which the test is stuck unless something wakes it.
+    stuck_at: SimTime,
     /// Whether a long sleep has postponed `stuck_at` since the test was last woken.
     is_stuck_postponed: bool,
 }
@@ -310,7 +314,7 @@ impl<'a> StoryRun<'a> {
             numbers_in_cluster: BTreeMap::new(),
             partitions: Partitions::default(),
             place: None,
-            stuck_at: nanos(WAIT_MAX),
+            stuck_at: SimTime::after(WAIT_MAX),
             is_stuck_postponed: false,
         }
     }
@@ -319,8 +323,8 @@ impl<'a> StoryRun<'a> {
         self.draw_chaos(FirstStarts::Open)?;
 
         let count = self.cluster.setup.nodes - self.cluster.processes.spare_hosts;
-        for host in (0..).take(count).filter(|host| !self.cluster.processes.is_kept_down(*host)) {
-            self.cluster.start_at(u64::from(host) * START_EVERY, host);
+        for host in HostId::all(count).filter(|host| !self.cluster.processes.is_kept_down(*host)) {
+            self.cluster.start_at(SimTime::after(host.get() * START_EVERY), host);
         }
         Ok(())
     }
@@ -351,7 +355,7 @@ impl<'a> StoryRun<'a> {
             }
 
             if self.cluster.engine.is_story_woken() {
-                self.stuck_at = self.cluster.engine.now() + nanos(WAIT_MAX);
+                self.stuck_at = self.cluster.engine.now() + WAIT_MAX;
                 self.is_stuck_postponed = false;
             }
 
@@ -364,7 +368,7 @@ impl<'a> StoryRun<'a> {
             match turned {
                 Ok(Ok(false)) => {}
                 Ok(ended) => {
-                    if ended.as_ref().is_err_and(|violation| violation.oracle == "panic") {
+                    if ended.as_ref().is_err_and(|violation| violation.oracle == Oracle::Panic) {
                         self.place = take_last().and_then(|panic| panic.place);
                     }
                     return ended.map(drop);
@@ -381,7 +385,7 @@ impl<'a> StoryRun<'a> {
     fn check_cutoff(&self) -> Check {
         let Some(Cutoff { at, deadline }) = self.input.cutoff else { return Ok(()) };
         let is_in_time = self.cluster.engine.now() <= at && !deadline.has_passed();
-        ensure(is_in_time, "cutoff", || "shrinking has abandoned this run".into())
+        ensure(is_in_time, Oracle::Cutoff, || "shrinking has abandoned this run".into())
     }
 
     /// Prints a warning that a busy loop makes the test seem to hang. The warning bypasses the
@@ -416,7 +420,7 @@ impl<'a> StoryRun<'a> {
     fn check_tokio(&mut self, has_passed: bool) -> Check {
         let (oracle, detail, place) = match self.cluster.engine.take_tokio_failure() {
             Some(TokioFailure::Panic { host, panic }) => (
-                "panic",
+                Oracle::Panic,
                 format!("a tokio task of {}: {}", owner(host), panic.message),
                 panic.place,
             ),
@@ -427,10 +431,10 @@ impl<'a> StoryRun<'a> {
                      or a later job",
                     owner(host)
                 );
-                ("blocking", detail, None)
+                (Oracle::Blocking, detail, None)
             }
             None => match take_tokio_misuse() {
-                Some(panic) if has_passed => ("panic", panic.message, panic.place),
+                Some(panic) if has_passed => (Oracle::Panic, panic.message, panic.place),
                 _ => return Ok(()),
             },
         };
@@ -473,7 +477,7 @@ impl<'a> StoryRun<'a> {
 
         let end = self.cluster.engine.inner().state().timers.end_of_long_sleeps();
         let Some(end) = end else { return false };
-        self.stuck_at = end + nanos(WAIT_MAX);
+        self.stuck_at = end + WAIT_MAX;
         true
     }
 
@@ -481,7 +485,7 @@ impl<'a> StoryRun<'a> {
     /// after a colon, because shrinking compares only the text before the colon.
     fn stuck(&self, reason: &str) -> Violation {
         let tasks = self.cluster.engine.describe_waiting_tasks();
-        Violation { oracle: "test", detail: format!("{reason}: {tasks}") }
+        Violation { oracle: Oracle::Test, detail: format!("{reason}: {tasks}") }
     }
 
     /// Carries out the requests that the test has queued in `Orders`: faults, starts, shutdowns and
@@ -553,13 +557,13 @@ impl<'a> StoryRun<'a> {
     /// Fails if `fault` can have no effect, because it names a host that does not exist.
     fn check_hosts_of(&self, fault: &Fault) -> Check {
         let hosts = self.cluster.setup.nodes;
-        let (from, to) = fault.sides();
-        let is_missing = |host: &u32| *host as usize >= hosts;
+        let (from, to) = fault.hosts();
+        let is_missing = |host: &HostId| host.index() >= hosts;
 
         if !fault.is_between_nodes() {
             let missing = from.into_iter().chain(to).filter(is_missing).max();
             let Some(host) = missing else { return Ok(()) };
-            return Err(Violation { oracle: "test", detail: no_host(host, hosts) });
+            return Err(Violation { oracle: Oracle::Test, detail: no_host(host, hosts) });
         }
 
         // A fault between nodes has an effect as long as one host of each side exists.
@@ -571,7 +575,7 @@ impl<'a> StoryRun<'a> {
     /// Carries out the starts and restarts that the story has asked for.
     fn start_hosts(&mut self) -> Check {
         for (host, if_running) in self.world.orders(|orders| std::mem::take(&mut orders.starts)) {
-            ensure(!self.cluster.processes.is_lost(host), "test", || {
+            ensure(!self.cluster.processes.is_lost(host), Oracle::Test, || {
                 format!("the story starts a host that `FaultKind::LostHost` has destroyed: {host}")
             })?;
 
@@ -592,17 +596,15 @@ impl<'a> StoryRun<'a> {
             Swarm::Usual => swarm::plan,
             Swarm::Odd => swarm::odd,
         };
-        let plan = self
-            .cluster
-            .engine
-            .with(|state| draw(&mut *state.env.random.choices, nodes, nanos(span)));
+        let plan =
+            self.cluster.engine.with(|state| draw(&mut *state.env.random.choices, nodes, span));
 
         for timed in plan.faults {
             let fault = &timed.fault;
             // Skip `Ipv6`, which must be set before the simulation starts. Skip `Twin`, which would
             // share the state that users keep per node id, such as a disk.
             if !fault.is_operation() && !matches!(fault, Fault::Ipv6(_) | Fault::Twin { .. }) {
-                self.add(Scheduled::from(timed).delayed_by(now), Origin::Drawn);
+                self.add(Scheduled::from(timed).delayed_by(now.elapsed()), Origin::Drawn);
             }
         }
     }
@@ -692,9 +694,9 @@ impl<'a> StoryRun<'a> {
             return;
         }
 
-        let nodes = (0..self.cluster.hosts())
-            .filter_map(|host| Some((host, self.cluster.node(host)?.clone())));
-        let nodes: BTreeMap<u32, chinwag::Node> = nodes.collect();
+        let nodes =
+            self.cluster.hosts().filter_map(|host| Some((host, self.cluster.node(host)?.clone())));
+        let nodes: BTreeMap<HostId, chinwag::Node> = nodes.collect();
         let (old, waiters, on_end) = self.world.orders(|orders| {
             let old = std::mem::replace(&mut orders.nodes, nodes);
             (old, std::mem::take(&mut orders.node_waiters), orders.on_end.clone())

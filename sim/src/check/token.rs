@@ -1,11 +1,15 @@
 //! Replay tokens. A token identifies one run of a test by its seed, the faults that shrinking has
 //! kept, and the sources of randomness that it has switched off.
 
+use std::time::Duration;
+
 use crate::base::choices::{Choices, Key, Odds, Site};
+use crate::base::clock::nanos;
+use crate::base::time::SimTime;
 use crate::fault::{Scheduled, weaker};
 
-/// The duration at or below which shrinking does not shorten a fault, in nanoseconds.
-const SHORTEST: u64 = 20_000_000;
+/// The duration at or below which shrinking does not shorten a fault.
+const SHORTEST: Duration = Duration::from_millis(20);
 
 /// A fault that shrinking has kept: its number in the order of scheduling, and the steps that
 /// shorten and weaken it.
@@ -27,9 +31,10 @@ impl KeptFault {
     /// Returns `fault` after applying the halvings and the weakening steps.
     pub(super) fn applied(&self, mut fault: Scheduled) -> Scheduled {
         let timed = &mut fault.timed;
-        if timed.until != u64::MAX {
-            let lasts = timed.until.saturating_sub(timed.at);
-            timed.until = timed.at + lasts.checked_shr(self.halvings).unwrap_or(0);
+        if timed.until != SimTime::NEVER {
+            let lasts = nanos(timed.until.since(timed.at));
+            timed.until =
+                timed.at + Duration::from_nanos(lasts.checked_shr(self.halvings).unwrap_or(0));
         }
 
         for &which in &self.weaker {
@@ -46,8 +51,8 @@ impl KeptFault {
         let applied = &applied.timed;
         let mut less = Vec::new();
 
-        let lasts = applied.until.saturating_sub(applied.at);
-        if applied.until != u64::MAX && lasts > SHORTEST {
+        let lasts = applied.until.since(applied.at);
+        if applied.until != SimTime::NEVER && lasts > SHORTEST {
             less.push(Self { halvings: self.halvings + 1, ..self.clone() });
         }
 

@@ -16,8 +16,10 @@ use chinwag::{Builder, Config, Node, Runtime};
 use super::at::At;
 use super::handles::Handles;
 use crate::base::choices::{Odds, Site};
+use crate::base::host::HostId;
 use crate::base::panics::raise;
 use crate::base::pool::lock;
+use crate::base::time::SimTime;
 use crate::checker::finding::Finding;
 use crate::fault::{Chaos, Concern, Mistake, Scheduled};
 use crate::network::Regions;
@@ -32,7 +34,7 @@ const ENDS_WITHIN: Duration = secs(2);
 /// The longest time for which the world waits to see whether a program fails again.
 const CRASH_LOOP_WATCHED_FOR: Duration = secs(60);
 /// The value of `Key::who` for the test's own random choices, which belong to no host.
-const STORY: u32 = u32::MAX;
+const STORY: HostId = HostId::NOWHERE;
 
 /// A test's function that sets up a node. It is boxed, so that the code around it is not compiled
 /// again for each test.
@@ -102,22 +104,22 @@ pub(super) struct Orders {
     pub(super) demanded_points: BTreeSet<String>,
     pub(super) warnings: Vec<(Concern, String)>,
     /// The DNS names that the test has defined before the hosts exist.
-    pub(super) names: BTreeMap<String, Vec<u32>>,
+    pub(super) names: BTreeMap<String, Vec<HostId>>,
     /// The host for whose start the test has given up waiting. The run then fails.
-    pub(super) stuck_start: Option<u32>,
+    pub(super) stuck_start: Option<HostId>,
     /// The hosts whose entries in `obstacles` the test wants updated.
-    pub(super) awaited_starts: Vec<u32>,
-    pub(super) obstacles: BTreeMap<u32, Option<Obstacle>>,
+    pub(super) awaited_starts: Vec<HostId>,
+    pub(super) obstacles: BTreeMap<HostId, Option<Obstacle>>,
     /// The hosts whose nodes the test has asked to shut down.
-    pub(super) shut_down: Vec<u32>,
+    pub(super) shut_down: Vec<HostId>,
     /// The node that currently runs on each host, by host index.
-    pub(super) nodes: BTreeMap<u32, Node>,
+    pub(super) nodes: BTreeMap<HostId, Node>,
     /// The wakers to call when `nodes` changes, or an entry of `starts` has been carried out.
     pub(super) node_waiters: Vec<Waker>,
     pub(super) spare_hosts: usize,
     pub(super) regions: Option<Regions>,
     /// The hosts to start, each with the treatment of a process that already runs there.
-    pub(super) starts: Vec<(u32, IfRunning)>,
+    pub(super) starts: Vec<(HostId, IfRunning)>,
     /// The crash hooks that the test has registered and the cluster has not yet installed.
     pub(super) on_crash: Vec<Hook>,
     /// The hook that is called with a host's index when its process ends, for any reason.
@@ -326,7 +328,8 @@ impl World {
             let booting = boot(node);
             Box::pin(async move { booting.await.map_err(|error| error.to_string()) })
         });
-        self.boot_cluster(count, config, Arc::new(configure), boot).await
+        let configure: Configure = Arc::new(move |builder, host| configure(builder, host.get()));
+        self.boot_cluster(count, config, configure, boot).await
     }
 
     async fn boot_cluster<T: Send + 'static>(
@@ -375,7 +378,8 @@ impl World {
         boot: impl Fn(&Node) -> Result<(), E> + Send + Sync + 'static,
     ) -> Vec<Node> {
         let boot: Boot = Arc::new(move |node, _| boot(node).map_err(|error| error.to_string()));
-        self.form_cluster(count, config, Arc::new(configure), boot).await
+        let configure: Configure = Arc::new(move |builder, host| configure(builder, host.get()));
+        self.form_cluster(count, config, configure, boot).await
     }
 
     #[inline(never)]
@@ -403,7 +407,7 @@ impl World {
         poll_fn(|_| if self.has_cluster() { Poll::Ready(()) } else { Poll::Pending }).await;
 
         for (name, hosts) in self.orders(|orders| std::mem::take(&mut orders.names)) {
-            self.name(&name, hosts);
+            self.name_hosts(&name, hosts);
         }
     }
 
@@ -425,7 +429,7 @@ impl World {
 
     /// Returns the node that currently runs on host `index`, or `None` if none does.
     pub fn node(&self, index: u32) -> Option<Node> {
-        self.orders(|orders| orders.nodes.get(&index).cloned())
+        self.orders(|orders| orders.nodes.get(&HostId::new(index)).cloned())
     }
 
     /// Returns the runtime of the process that currently runs on host `index`. Use it to run a
@@ -453,8 +457,9 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`], and if there is no such host.
     pub fn runtime(&self, index: u32) -> Arc<dyn Runtime> {
-        let process = self.engine().state().host_state(index).process;
-        let runtime = Virtual::new(self.engine().clone(), index, process);
+        let host = HostId::new(index);
+        let process = self.engine().state().host_state(host).process;
+        let runtime = Virtual::new(self.engine().clone(), host, process);
         runtime.share();
         runtime
     }
@@ -464,7 +469,7 @@ impl World {
     /// # Panics
     /// Before [`World::cluster`].
     pub fn now(&self) -> Duration {
-        Duration::from_nanos(self.engine().state().env.now)
+        self.engine().state().env.now.elapsed()
     }
 
     /// Advances virtual time by `time`. The test fails if an invariant is violated at any step.
@@ -560,21 +565,22 @@ impl World {
     /// leave a task or a socket behind. The check for leaks is skipped on a host that runs a
     /// program, has opened a socket of the module `net`, or was passed to [`World::runtime`].
     pub async fn shut_down(&self, index: u32) {
-        self.orders(|orders| orders.shut_down.push(index));
+        let host = HostId::new(index);
+        self.orders(|orders| orders.shut_down.push(host));
 
         let until = self.now() + ENDS_WITHIN;
-        while self.node(index).is_some() || self.is_program_ending(index) {
+        while self.node(index).is_some() || self.is_program_ending(host) {
             assert!(self.now() < until, "host {index} has not ended within {ENDS_WITHIN:?}");
             self.run_for(millis(1)).await;
         }
     }
 
-    fn is_program_ending(&self, index: u32) -> bool {
+    fn is_program_ending(&self, host: HostId) -> bool {
         let runs_programs = self.engine().state().programs.are_used;
-        runs_programs && self.orders(|orders| orders.shut_down.contains(&index))
+        runs_programs && self.orders(|orders| orders.shut_down.contains(&host))
     }
 
-    pub(super) fn warn(&self, mistake: Mistake, fault: impl Display, at: u64) {
+    pub(super) fn warn(&self, mistake: Mistake, fault: impl Display, at: SimTime) {
         self.orders(|orders| {
             orders.warnings.push((Concern::Fault(mistake), mistake.warning(fault, at)));
         });

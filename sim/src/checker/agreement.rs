@@ -7,6 +7,8 @@ use chinwag_core::membership::{Member, Membership, Snapshot};
 
 use super::oracles::Oracles;
 use super::views::rank;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 
 /// Read access to one node's member list, for a bare state machine, a snapshot or a `Node`.
 pub trait HostView {
@@ -65,8 +67,8 @@ impl Oracles {
     /// A correct view holds exactly the other healthy nodes, each with its own current record.
     pub fn unconverged(
         &self,
-        now: u64,
-        well: &[(u32, &(impl HostView + ?Sized))],
+        now: SimTime,
+        well: &[(HostId, &(impl HostView + ?Sized))],
     ) -> Option<String> {
         if let Some((node, view)) = well.iter().find(|(_, view)| view.others() + 1 != well.len()) {
             let sees = view.others();
@@ -101,7 +103,7 @@ impl Oracles {
     }
 
     /// Returns whether the last event of `observer` about `subject` has the rank of `truth`.
-    fn has_reported(&self, observer: u32, subject: u32, truth: &Member) -> bool {
+    fn has_reported(&self, observer: HostId, subject: HostId, truth: &Member) -> bool {
         let reported = self.views.of(observer, self.views.subject_on(subject));
         reported == Some(rank(truth))
     }

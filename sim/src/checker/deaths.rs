@@ -8,11 +8,14 @@ use std::time::Duration;
 use chinwag_core::membership::{Cause, Config, Event};
 
 use super::{Check, ensure};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
+use crate::checker::Oracle;
 use crate::fault::{Fault, Timed};
 
-/// The time for which a fault still counts after its end, in nanoseconds. Its effects can last that
-/// long, and overlap with those of another fault.
-const LINGERS: u64 = 10_000_000_000;
+/// The time for which a fault still counts after its end. Its effects can last that long, and
+/// overlap with those of another fault.
+const LINGERS: Duration = Duration::from_secs(10);
 
 /// The real state of a node's process, whatever other nodes believe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,21 +24,21 @@ pub enum Truth {
     Absent,
     /// The process is running. It may be paused.
     Up,
-    /// The process crashed at this virtual time, in nanoseconds.
-    Down(u64),
+    /// The process crashed at this virtual time.
+    Down(SimTime),
     /// The node left the cluster gracefully.
     Left,
 }
 
-/// The times that the cluster took to detect one crash, in nanoseconds since the crash.
+/// The times that the cluster took to detect one crash, counted from the crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Detection {
     /// The time until the first node suspected the crashed node.
-    pub suspect: Option<u64>,
+    pub suspect: Option<Duration>,
     /// The time until the first node declared the crashed node dead.
-    pub first: Option<u64>,
+    pub first: Option<Duration>,
     /// The time until the last node so far declared the crashed node dead.
-    pub last: Option<u64>,
+    pub last: Option<Duration>,
 }
 
 /// The oracle that checks declared deaths.
@@ -47,18 +50,17 @@ pub struct Deaths {
     touched_count: usize,
     /// For each node, whether its address was ever taken over, or its host has moved.
     has_lost_address: Vec<bool>,
-    /// For each node, the time ranges in which a firewall rejects connections to it, in
-    /// nanoseconds.
-    rejected: Vec<Vec<Range<u64>>>,
-    /// For each node, the time ranges in which a fault may make it silent, in nanoseconds.
-    silenced: Vec<Vec<Range<u64>>>,
+    /// For each node, the time ranges in which a firewall rejects connections to it.
+    rejected: Vec<Vec<Range<SimTime>>>,
+    /// For each node, the time ranges in which a fault may make it silent.
+    silenced: Vec<Vec<Range<SimTime>>>,
     /// The active or past cuts between two single nodes that do not yet justify a false death,
     /// because other nodes can relay probes. Each entry has the two nodes, the fault's family and
     /// its time range.
-    links: Vec<([u32; 2], &'static str, Range<u64>)>,
+    links: Vec<([HostId; 2], &'static str, Range<SimTime>)>,
     /// Whether any fault has begun, however mild. User operations do not count.
     has_faulted: bool,
-    detections: Vec<(u32, Detection)>,
+    detections: Vec<(HostId, Detection)>,
     /// The number of suspicions of running members, counted once per suspecting node.
     pub false_suspicions: u64,
     /// The number of times that a running member was declared dead, counted once per declaring
@@ -86,8 +88,8 @@ impl Deaths {
     }
 
     /// Sets the real state of `node`. For a crash, it also starts to measure the detection times.
-    pub fn is(&mut self, node: u32, truth: Truth) {
-        self.truth[node as usize] = truth;
+    pub fn is(&mut self, node: HostId, truth: Truth) {
+        self.truth[node] = truth;
         if matches!(truth, Truth::Down(_)) {
             self.detections.push((node, Detection::default()));
         }
@@ -95,8 +97,8 @@ impl Deaths {
     }
 
     /// Sets the epoch of the current run (process lifetime) of `node`.
-    pub fn epoch(&mut self, node: u32, epoch: u64) {
-        self.epochs[node as usize] = epoch;
+    pub fn epoch(&mut self, node: HostId, epoch: u64) {
+        self.epochs[node] = epoch;
     }
 
     /// Records that a fault begins. If the fault can cause false deaths, the nodes that it affects
@@ -107,13 +109,13 @@ impl Deaths {
     /// ([`Plan::is_mild`](crate::fault::Plan::is_mild)) excuses no node.
     pub fn fault(&mut self, timed: &Timed, is_of_mild_plan: bool) {
         let fault = &timed.fault;
-        let during = timed.at..timed.until.saturating_add(LINGERS);
+        let during = timed.at..timed.until + LINGERS;
         self.has_faulted |= !fault.is_operation();
 
         if let Fault::Link { to, quality, .. } = fault
             && quality.opens_refused
         {
-            self.reject_connections(to, &during);
+            self.reject_connections(&HostId::each(to), &during);
         }
         if is_of_mild_plan || !fault.excuses_deaths() {
             return;
@@ -131,8 +133,8 @@ impl Deaths {
     }
 
     /// Records that a firewall rejects connections to the nodes `to`. An empty list means all.
-    fn reject_connections(&mut self, to: &[u32], during: &Range<u64>) {
-        for (node, rejected) in (0..).zip(&mut self.rejected) {
+    fn reject_connections(&mut self, to: &[HostId], during: &Range<SimTime>) {
+        for (node, rejected) in HostId::all(self.rejected.len()).zip(&mut self.rejected) {
             if to.is_empty() || to.contains(&node) {
                 rejected.push(during.clone());
             }
@@ -140,23 +142,23 @@ impl Deaths {
     }
 
     /// Returns the nodes that `fault` affects.
-    fn affected_by(&self, fault: &Fault) -> Vec<u32> {
+    fn affected_by(&self, fault: &Fault) -> Vec<HostId> {
         match fault {
             // An empty side of a link means all nodes.
             Fault::Link { from, to, .. } if from.is_empty() || to.is_empty() => {
-                (0..u32::try_from(self.truth.len()).unwrap_or(u32::MAX)).collect()
+                HostId::all(self.truth.len()).collect()
             }
             Fault::Link { from, to, .. }
             | Fault::Cut { from, to, .. }
-            | Fault::Flap { from, to, .. } => [&from[..], &to[..]].concat(),
-            other => other.node().into_iter().collect(),
+            | Fault::Flap { from, to, .. } => [HostId::each(from), HostId::each(to)].concat(),
+            other => other.host().into_iter().collect(),
         }
     }
 
     /// Records that a host starts late. It is no member before that, so this alone excuses nothing.
     /// But any node may be waiting for it as a seed, and so cannot relay probes around a cut.
     pub(crate) fn late_start(&mut self, timed: &Timed) {
-        let during = timed.at..timed.until.saturating_add(LINGERS);
+        let during = timed.at..timed.until + LINGERS;
         for silenced in &mut self.silenced {
             silenced.push(during.clone());
         }
@@ -185,14 +187,14 @@ impl Deaths {
     /// Returns whether a third node can relay between `ends` in the time range `during`: it runs,
     /// is not silenced, and is cut off from neither end. Without a relay, indirect probes and
     /// refutations may be lost (`docs/protocol.md` §4.3.4, §4.5).
-    fn has_relay(&self, ends: [u32; 2], during: &Range<u64>) -> bool {
-        let overlaps = |other: &Range<u64>| overlap(other, during);
+    fn has_relay(&self, ends: [HostId; 2], during: &Range<SimTime>) -> bool {
+        let overlaps = |other: &Range<SimTime>| overlap(other, during);
         let is_cut = |one, other| {
             let mut links = self.links.iter();
             links.any(|(cut, _, time)| cut.contains(&one) && cut.contains(&other) && overlaps(time))
         };
 
-        let mut nodes = (0..).zip(self.truth.iter().zip(&self.silenced));
+        let mut nodes = HostId::all(self.truth.len()).zip(self.truth.iter().zip(&self.silenced));
         nodes.any(|(node, (&truth, silenced))| {
             let is_well = truth == Truth::Up && !silenced.iter().any(overlaps);
             is_well && ends.iter().all(|&end| end != node && !is_cut(node, end))
@@ -206,17 +208,17 @@ impl Deaths {
 
     fn touch(
         &mut self,
-        nodes: impl IntoIterator<Item = u32>,
+        nodes: impl IntoIterator<Item = HostId>,
         family: &'static str,
-        during: &Range<u64>,
+        during: &Range<SimTime>,
     ) {
         for node in nodes {
             // A test's fault between nodes may name a host that does not exist.
-            let Some(silenced) = self.silenced.get_mut(node as usize) else { continue };
+            let Some(silenced) = self.silenced.get_mut(node.index()) else { continue };
             silenced.push(during.clone());
-            self.has_lost_address[node as usize] |= matches!(family, "take_over" | "host_moves");
+            self.has_lost_address[node] |= matches!(family, "take_over" | "host_moves");
 
-            let touched = &mut self.touched[node as usize];
+            let touched = &mut self.touched[node];
             self.touched_count += usize::from(touched.is_none());
             touched.get_or_insert(family);
         }
@@ -230,10 +232,10 @@ impl Deaths {
     /// As [`suspected`](Self::suspected) and [`died`](Self::died).
     pub fn event(
         &mut self,
-        now: u64,
-        observer: u32,
+        now: SimTime,
+        observer: HostId,
         event: &Event,
-        (subject, epoch): (u32, u64),
+        (subject, epoch): (HostId, u64),
         forges: bool,
     ) -> Check {
         match event {
@@ -256,16 +258,22 @@ impl Deaths {
     ///
     /// # Errors
     /// `accuracy` if that run is still up, and no fault has begun yet.
-    pub fn suspected(&mut self, now: u64, observer: u32, subject: u32, epoch: u64) -> Check {
-        match self.truth[subject as usize] {
+    pub fn suspected(
+        &mut self,
+        now: SimTime,
+        observer: HostId,
+        subject: HostId,
+        epoch: u64,
+    ) -> Check {
+        match self.truth[subject] {
             Truth::Down(at) => {
                 if let Some(detection) = self.detection(subject) {
-                    detection.suspect.get_or_insert(now - at);
+                    detection.suspect.get_or_insert(now.since(at));
                 }
             }
-            Truth::Up if self.epochs[subject as usize] == epoch => {
+            Truth::Up if self.epochs[subject] == epoch => {
                 self.false_suspicions += 1;
-                return ensure(self.has_faulted, "accuracy", || {
+                return ensure(self.has_faulted, Oracle::Accuracy, || {
                     format!(
                         "host {observer} suspects host {subject}, and nothing has gone wrong yet"
                     )
@@ -277,8 +285,8 @@ impl Deaths {
     }
 
     /// Records that some node no longer suspects `subject`. Counts a flap if `subject` is running.
-    pub fn recovered(&mut self, subject: u32) {
-        self.flaps += u64::from(self.truth[subject as usize] == Truth::Up);
+    pub fn recovered(&mut self, subject: HostId) {
+        self.flaps += u64::from(self.truth[subject] == Truth::Up);
     }
 
     /// Records that `observer` declares the run (process lifetime) `epoch` of `subject` dead.
@@ -286,13 +294,13 @@ impl Deaths {
     /// # Errors
     /// `accuracy` if that run is up or has left, and faults have affected neither of the two nodes,
     /// and fewer than two others.
-    pub fn died(&mut self, now: u64, observer: u32, subject: u32, epoch: u64) -> Check {
-        let is_run = self.epochs[subject as usize] == epoch;
-        match self.truth[subject as usize] {
+    pub fn died(&mut self, now: SimTime, observer: HostId, subject: HostId, epoch: u64) -> Check {
+        let is_run = self.epochs[subject] == epoch;
+        match self.truth[subject] {
             Truth::Down(at) => {
                 if let Some(detection) = self.detection(subject) {
-                    detection.first.get_or_insert(now - at);
-                    detection.last = Some(now - at);
+                    detection.first.get_or_insert(now.since(at));
+                    detection.last = Some(now.since(at));
                 }
                 return Ok(());
             }
@@ -301,23 +309,23 @@ impl Deaths {
         }
 
         let excuse = self.excuse(observer, subject);
-        if self.truth[subject as usize] == Truth::Up {
+        if self.truth[subject] == Truth::Up {
             self.false_deaths += 1;
             *self.excused.entry(excuse.unwrap_or("nothing")).or_default() += 1;
         }
 
-        ensure(excuse.is_some(), "accuracy", || {
+        ensure(excuse.is_some(), Oracle::Accuracy, || {
             format!(
                 "host {observer} declares host {subject} dead, which is {:?}; \
                  {} nodes were touched by faults",
-                self.truth[subject as usize], self.touched_count
+                self.truth[subject], self.touched_count
             )
         })
     }
 
     /// Returns the fault that explains why `observer` declares `subject` dead, if there is one.
-    fn excuse(&self, observer: u32, subject: u32) -> Option<&'static str> {
-        if let Some(family) = self.touched[subject as usize].or(self.touched[observer as usize]) {
+    fn excuse(&self, observer: HostId, subject: HostId) -> Option<&'static str> {
+        if let Some(family) = self.touched[subject].or(self.touched[observer]) {
             return Some(family);
         }
         if self.touched_count > 1 { Some("two others were touched") } else { None }
@@ -336,26 +344,25 @@ impl Deaths {
     ///   §4.15.4).
     /// - Two faults overlap: a firewall rejects connections to the member, and another fault makes
     ///   the member silent, or cuts `observer` off.
-    fn refused(&self, observer: u32, subject: u32, epoch: u64) -> Check {
-        let truth = self.truth[subject as usize];
-        let may_miss_leave =
-            self.touched[observer as usize].is_some() || self.touched[subject as usize].is_some();
+    fn refused(&self, observer: HostId, subject: HostId, epoch: u64) -> Check {
+        let truth = self.truth[subject];
+        let may_miss_leave = self.touched[observer].is_some() || self.touched[subject].is_some();
         let is_gone = !matches!(truth, Truth::Up | Truth::Left)
-            || self.epochs[subject as usize] != epoch
-            || self.has_lost_address[subject as usize]
+            || self.epochs[subject] != epoch
+            || self.has_lost_address[subject]
             || (truth == Truth::Left && may_miss_leave);
 
         let looks_gone = self.is_silent_behind_firewall(observer, subject);
-        ensure(is_gone || looks_gone || self.up_count() <= 2, "refusal", || {
+        ensure(is_gone || looks_gone || self.up_count() <= 2, Oracle::Refusal, || {
             format!("host {observer} takes host {subject} for ended, which is {truth:?}")
         })
     }
 
     /// Returns whether a firewall has rejected connections to `subject` while a fault has silenced
     /// it or `observer`.
-    fn is_silent_behind_firewall(&self, observer: u32, subject: u32) -> bool {
-        self.rejected[subject as usize].iter().any(|rejected| {
-            let ends = [subject, observer].map(|node| &self.silenced[node as usize]);
+    fn is_silent_behind_firewall(&self, observer: HostId, subject: HostId) -> bool {
+        self.rejected[subject].iter().any(|rejected| {
+            let ends = [subject, observer].map(|node| &self.silenced[node]);
             ends.into_iter().flatten().any(|silent| overlap(silent, rejected))
         })
     }
@@ -366,20 +373,20 @@ impl Deaths {
     }
 
     /// Returns the detection times of the last crash of `subject`.
-    fn detection(&mut self, subject: u32) -> Option<&mut Detection> {
+    fn detection(&mut self, subject: HostId) -> Option<&mut Detection> {
         let (_, detection) = self.detections.iter_mut().rev().find(|(node, _)| *node == subject)?;
         Some(detection)
     }
 }
 
 /// Returns the two ends of `fault`, if it is a cut between two single nodes.
-fn ends_of_single_cut(fault: &Fault) -> Option<[u32; 2]> {
+fn ends_of_single_cut(fault: &Fault) -> Option<[HostId; 2]> {
     let (Fault::Cut { from, to, .. } | Fault::Flap { from, to, .. }) = fault else { return None };
     let (&[one], &[other]) = (&from[..], &to[..]) else { return None };
-    Some([one, other])
+    Some([one, other].map(HostId::new))
 }
 
-const fn overlap(one: &Range<u64>, other: &Range<u64>) -> bool {
+fn overlap(one: &Range<SimTime>, other: &Range<SimTime>) -> bool {
     one.start < other.end && other.start < one.end
 }
 
@@ -418,9 +425,4 @@ pub fn converges_within(config: &Config, nodes: usize) -> Duration {
         + config.sync_interval * 2
         + config.sync_timeout * 2
         + config.probe_interval * quarantine_probes
-}
-
-/// Converts nanoseconds to seconds, for display.
-pub fn seconds(at: u64) -> f64 {
-    Duration::from_nanos(at).as_secs_f64()
 }

@@ -1,5 +1,7 @@
 //! [`Finding`]: the failures that a story may cause on purpose.
 
+use crate::checker::Oracle;
+
 /// A mistake of a program or of a story. It fails the test, unless the story names it in
 /// [`World::tolerate`](crate::World::tolerate).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,14 +54,14 @@ pub enum Finding {
 }
 
 impl Finding {
-    /// Returns the name of the oracle in a report.
-    pub(crate) const fn oracle(self) -> &'static str {
+    /// Returns the oracle that reports this finding.
+    pub(crate) const fn oracle(self) -> Oracle {
         match self {
-            Self::Panic => "panic",
-            Self::Spin => "spin",
-            Self::CrashLoop => "crash_loop",
-            Self::Shutdown => "shutdown",
-            Self::NoHosts | Self::EmptyPartition => "test",
+            Self::Panic => Oracle::Panic,
+            Self::Spin => Oracle::Spin,
+            Self::CrashLoop => Oracle::CrashLoop,
+            Self::Shutdown => Oracle::Shutdown,
+            Self::NoHosts | Self::EmptyPartition => Oracle::Test,
         }
     }
 

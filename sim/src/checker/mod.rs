@@ -4,31 +4,7 @@
 //! A *run* of a node is one process lifetime, named by its epoch. A *life* is one (epoch,
 //! incarnation) of a node. A *view* is one node's member list.
 //!
-//! | oracle | invariant |
-//! |---|---|
-//! | `incarnation_lattice` | a member's (epoch, incarnation, state) never decreases in a view |
-//! | `no_forged_incarnation` | no node reports a life that the member has not begun |
-//! | `self_is_alive` | a node's own record is alive, left or quarantined, and never decreases |
-//! | `own_life` | an incarnation rises only to refute, update or quarantine, and not after leave |
-//! | `owners_word` | a member is reported only with an address and metadata that its run has had |
-//! | `suspicion_time` | a node suspects a member for the minimum time before it declares it dead |
-//! | `no_resurrection` | a dead member returns only in a later life |
-//! | `event_order` | joined, then alternately suspected and recovered, then died or left |
-//! | `events_fold` | applying a node's events in order gives its snapshot, `get` and `live_count` |
-//! | `hlc_rises`, `hlc_causality`, `hlc_bound` | timestamps rise, are causal, stay near wall time |
-//! | `poll_contract` | deadlines advance, early timers do nothing, and polling for output ends |
-//! | `mtu`, `resources` | payloads fit their length limits, nothing is shed, rates are bounded |
-//! | `broadcast_once` | a broadcast is delivered at most once per run, and only if it was sent |
-//! | `accuracy` | a running node is declared dead only after a fault that can explain it |
-//! | `refusal` | a running node is declared dead as refusing only if silent behind a firewall |
-//! | `rests` | once all views agree and no fault is left, no healthy node is suspected |
-//! | `awareness` | the local health score stays within its range |
-//! | `convergence` | after the faults, views become correct and UDP blocks end, in bounded time |
-//! | `detection` | then any number of up to 17 nodes die, and the others know in time |
-//!
-//! Views are compared whole up to 16 nodes, and sampled beyond. A run also fails, as `vacuity`,
-//! unless nodes joined and calls were answered, and as `one_cluster` if the cluster stays split
-//! after the faults.
+//! [`Oracle`] lists the checks. Views are compared whole up to 16 nodes, and sampled beyond.
 //!
 //! # What the oracles excuse
 //!
@@ -63,19 +39,21 @@ pub mod agreement;
 pub mod deaths;
 pub(crate) mod finding;
 mod identities;
+mod oracle;
 pub mod oracles;
 pub mod tally;
 pub mod tamper;
 pub mod views;
 
+pub use self::oracle::Oracle;
 use crate::base::trace::record::RecordKind;
 
 /// A broken invariant that an oracle found.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{oracle}: {detail}")]
 pub struct Violation {
-    /// The name of the oracle.
-    pub oracle: &'static str,
+    /// The check that has failed.
+    pub oracle: Oracle,
     /// A description of what the oracle found.
     pub detail: String,
 }
@@ -83,7 +61,7 @@ pub struct Violation {
 impl Violation {
     /// Returns the `Fail` record that ends the trace of a run with this violation.
     pub fn record(&self) -> RecordKind {
-        RecordKind::Fail { oracle: self.oracle.into(), detail: self.detail.clone() }
+        RecordKind::Fail { oracle: self.oracle.name().into(), detail: self.detail.clone() }
     }
 }
 
@@ -92,7 +70,7 @@ pub type Check = Result<(), Violation>;
 
 /// Returns `Ok` if `holds` is true, and otherwise a violation of `oracle`. Calls `detail` only for
 /// a violation.
-pub fn ensure(holds: bool, oracle: &'static str, detail: impl FnOnce() -> String) -> Check {
+pub fn ensure(holds: bool, oracle: Oracle, detail: impl FnOnce() -> String) -> Check {
     if holds { Ok(()) } else { Err(Violation { oracle, detail: detail() }) }
 }
 

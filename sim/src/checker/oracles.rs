@@ -3,14 +3,18 @@
 
 use chinwag_core::membership::{Event, Member};
 
-use super::deaths::{Deaths, Truth, seconds};
 use super::tamper::{Tamper, Untampered};
-use super::views::{Views, Word, index};
+use super::deaths::{Deaths, Truth};
+use super::identities::Subject;
+use super::views::{Views, Word, host_of};
 use super::{Check, ensure};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::base::trace::{Story, Topic};
+use crate::checker::Oracle;
 
 /// The oracles (invariant checks) of one simulated cluster, with the injected defect, if any, and
-/// the last lines of the run's log. Times are nanoseconds of virtual time.
+/// the last lines of the run's log.
 pub struct Oracles {
     nodes: usize,
     /// Whether the simulator passes its observations to the oracles. False in runs that only
@@ -45,23 +49,23 @@ impl Oracles {
     }
 
     /// Adds a line with the time `now` to the run's log, if a log is kept.
-    pub fn note(&mut self, now: u64, line: impl FnOnce() -> String) {
+    pub fn note(&mut self, now: SimTime, line: impl FnOnce() -> String) {
         self.story.record(|| timed(now, &line()));
     }
 
     /// Adds a line about a program's activity to the run's log.
-    pub(crate) fn note_about(&mut self, topic: Topic, now: u64, line: &str) {
+    pub(crate) fn note_about(&mut self, topic: Topic, now: SimTime, line: &str) {
         self.story.record_about(topic, timed(now, line));
     }
 
     /// Adds a line about an `event` of `node` to the run's log. It names members by their hosts.
-    pub fn note_event(&mut self, now: u64, node: u32, event: &Event) {
+    pub fn note_event(&mut self, now: SimTime, node: HostId, event: &Event) {
         let host = self.subject(event).map(|(host, _)| host);
         self.note(now, || format!("host {node} {}", describe(event, host)));
     }
 
     /// Records that the node's own process (not an impostor) has started, with an empty view.
-    pub fn started(&mut self, node: u32) {
+    pub fn started(&mut self, node: HostId) {
         if self.are_on {
             self.views.started(node);
         }
@@ -70,7 +74,7 @@ impl Oracles {
 
     /// Checks `own`, the member record that `node` has of itself. Call it at the end of each step
     /// in which the node's view has changed.
-    pub fn own(&mut self, now: u64, node: u32, mut own: Member, word: Word) -> Check {
+    pub fn own(&mut self, now: SimTime, node: HostId, mut own: Member, word: Word) -> Check {
         self.tamper.alter_own(node, now, &mut own);
         self.views.identities.add_run(node, &own);
         self.deaths.epoch(node, own.epoch.get());
@@ -83,25 +87,32 @@ impl Oracles {
     ///
     /// If the impostor has another node's id, peers may report its record from now on. They must
     /// never report a node of another cluster as a member.
-    pub fn impostor(&mut self, host: u32, own: &Member) {
-        if let Some(of) = self.views.index(own.id).filter(|&of| of != host) {
+    pub fn impostor(&mut self, host: HostId, own: &Member) {
+        let original = self.views.subject(own.id).map(Subject::default_host);
+        if let Some(of) = original.filter(|&of| of != host) {
             self.views.twin(of, own);
         }
     }
 
     /// Returns the host and the record of the member that `event` is about, or `None` if the event
     /// is about no node of this cluster.
-    pub fn subject<'a>(&self, event: &'a Event) -> Option<(u32, &'a Member)> {
+    pub fn subject<'a>(&self, event: &'a Event) -> Option<(HostId, &'a Member)> {
         let member = event.member()?;
         let chosen = &self.views.identities;
         let host =
-            if chosen.is_empty() { index(member.id, self.nodes) } else { chosen.host_of(member) };
+            if chosen.is_empty() { host_of(member.id, self.nodes) } else { chosen.host_of(member) };
         Some((host?, member))
     }
 
     /// Checks an event that `node` emits. `are_well` is true if both `node` and the event's subject
     /// are healthy.
-    pub fn event(&mut self, now: u64, node: u32, event: &Event, are_well: bool) -> Check {
+    pub fn event(
+        &mut self,
+        now: SimTime,
+        node: HostId,
+        event: &Event,
+        are_well: bool,
+    ) -> Check {
         self.views.event(node, event)?;
 
         let Some((subject, member)) = self.subject(event) else { return Ok(()) };
@@ -110,7 +121,7 @@ impl Oracles {
         }
 
         let must_rest = self.rests && are_well;
-        ensure(!must_rest || matches!(event, Event::Updated(_)), "rests", || {
+        ensure(!must_rest || matches!(event, Event::Updated(_)), Oracle::Rests, || {
             format!("all had agreed, no fault is left, and host {node} emits {event:?}")
         })?;
 
@@ -121,8 +132,8 @@ impl Oracles {
     /// has run on the host `subject`.
     fn is_caused_by_program(
         &self,
-        node: u32,
-        subject: u32,
+        node: HostId,
+        subject: HostId,
         member: &Member,
         event: &Event,
     ) -> bool {
@@ -142,7 +153,7 @@ impl Oracles {
 }
 
 /// Returns a phrase for `event`, such as `suspects host 1`. `host` runs the event's member.
-fn describe(event: &Event, host: Option<u32>) -> String {
+fn describe(event: &Event, host: Option<HostId>) -> String {
     let name = |member: &Member| match host {
         Some(host) => format!("host {host}"),
         None => format!("the member {member}"),
@@ -163,6 +174,6 @@ fn describe(event: &Event, host: Option<u32>) -> String {
 }
 
 /// Returns a line of the run's log: the time `now` in seconds, and the `message`.
-fn timed(now: u64, message: &str) -> String {
-    format!("{:>12.6} {message}", seconds(now))
+fn timed(now: SimTime, message: &str) -> String {
+    format!("{:>12.6} {message}", now.as_secs_f64())
 }

@@ -8,6 +8,7 @@ use chinwag_core::membership::{Cause, Death, Event, Member, Metadata, State};
 use super::deaths::{Deaths, Truth};
 use super::views::{Views, Word, id};
 use super::{Check, Violation};
+use crate::base::time::SimTime;
 use crate::fault::{Fault, Quality, Timed};
 use crate::network::{FIRST_PORT, addr};
 
@@ -177,7 +178,7 @@ fn a_broadcast_given_twice_or_made_up_is_caught() {
 }
 
 fn lasting(fault: &Fault) -> Timed {
-    Timed { at: 0, until: u64::MAX, fault: fault.clone() }
+    Timed { at: SimTime::ZERO, until: SimTime::MAX, fault: fault.clone() }
 }
 
 #[test]

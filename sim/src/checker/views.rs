@@ -7,8 +7,10 @@ use std::net::SocketAddr;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Cause, Event, Member, Metadata, State};
 
-use super::identities::Identities;
+use super::identities::{Identities, Subject};
 use super::{Check, ensure};
+use crate::base::host::HostId;
+use crate::checker::Oracle;
 
 /// The key by which claims about a member are ordered: epoch, incarnation, state
 /// (`docs/protocol.md` §4.2).
@@ -35,11 +37,11 @@ impl Word {
 
 /// The change that one event makes to its observer's view of a member.
 struct Transition<'a> {
-    observer: u32,
+    observer: HostId,
     /// The index of the member's id.
-    subject: u32,
+    subject: Subject,
     /// The host on which the member runs.
-    host: u32,
+    host: HostId,
     event: &'a Event,
     member: &'a Member,
     /// The rank in the observer's previous event about the member, if there was one.
@@ -59,22 +61,22 @@ pub fn rank(member: &Member) -> Rank {
     (member.epoch.get(), member.incarnation.get(), member.state)
 }
 
-/// Returns the id of the node with index `node`. Indices start at 0, and ids at 1.
-pub const fn id(node: u32) -> NodeId {
-    NodeId::new(node as u64 + 1)
+/// Returns the id that the simulator gives to the node on the host `node`. Ids start at 1.
+pub const fn id(node: HostId) -> NodeId {
+    NodeId::new(node.get() as u64 + 1)
 }
 
-/// Returns the index of the node with this id, or `None` if a cluster of `nodes` nodes has no such
+/// Returns the host of the node with this id, or `None` if a cluster of `nodes` nodes has no such
 /// id.
-pub fn index(id: NodeId, nodes: usize) -> Option<u32> {
+pub fn host_of(id: NodeId, nodes: usize) -> Option<HostId> {
     let at = id.get().checked_sub(1).filter(|&at| at < nodes as u64)?;
-    u32::try_from(at).ok()
+    u32::try_from(at).ok().map(HostId::new)
 }
 
 /// The oracle for membership views. It holds each node's view of every other node, rebuilt from
 /// events, and every life (epoch and incarnation) that each node has really begun.
 ///
-/// A `node` or `observer` is a host, and a `subject` is the [index](Views::index) of an id. The two
+/// A `node` or `observer` is a host, and a `subject` is the [`Subject`] of an id. The two
 /// are equal unless programs choose their ids.
 #[derive(Debug)]
 pub struct Views {
@@ -97,7 +99,7 @@ pub struct Views {
     given: Vec<BTreeSet<Vec<u8>>>,
     /// The runs of twins (second processes that use another node's id), each as the index of the
     /// copied node and the twin's epoch.
-    twins: BTreeSet<(u32, u64)>,
+    twins: BTreeSet<(Subject, u64)>,
     /// Whether faults can forge payloads. If so, a node may report claims that no member has made.
     forges: bool,
     /// Whether user code runs on the nodes. It may broadcast and evict members without the
@@ -150,26 +152,26 @@ impl Views {
 
     /// Returns the epoch, incarnation and state of `subject` in the last event that `observer`
     /// emitted about it, or `None` if there was none.
-    pub fn of(&self, observer: u32, subject: u32) -> Option<Rank> {
-        self.seen[observer as usize][subject as usize]
+    pub fn of(&self, observer: HostId, subject: Subject) -> Option<Rank> {
+        self.seen[observer][subject.index()]
     }
 
     /// Returns the number of other live members in the view of `observer`, according to its events.
-    pub fn live_count(&self, observer: u32) -> usize {
-        self.live[observer as usize]
+    pub fn live_count(&self, observer: HostId) -> usize {
+        self.live[observer]
     }
 
     /// Records that `node` has started a new process, and clears its view.
-    pub fn started(&mut self, node: u32) {
-        self.seen[node as usize].fill(None);
-        self.live[node as usize] = 0;
-        self.own[node as usize] = None;
-        self.word[node as usize] = None;
-        self.given[node as usize].clear();
+    pub fn started(&mut self, node: HostId) {
+        self.seen[node].fill(None);
+        self.live[node] = 0;
+        self.own[node] = None;
+        self.word[node] = None;
+        self.given[node].clear();
     }
 
     /// Records that the program on `node` has chosen `id`.
-    pub(crate) fn set_id(&mut self, node: u32, id: NodeId) {
+    pub(crate) fn set_id(&mut self, node: HostId, id: NodeId) {
         let subjects = self.identities.start(node, id);
         for row in &mut self.seen {
             row.resize(subjects, None);
@@ -179,15 +181,15 @@ impl Views {
     }
 
     /// Returns the index under which the oracle tracks the newest node id on the host `node`.
-    pub(super) fn subject_on(&self, node: u32) -> u32 {
-        self.identities.newest(node).and_then(|id| self.index(id)).unwrap_or(node)
+    pub(super) fn subject_on(&self, node: HostId) -> Subject {
+        self.identities.newest(node).and_then(|id| self.subject(id)).unwrap_or(Subject::of(node))
     }
 
     /// Checks and stores `local`, the new member record that `node` has of itself.
     ///
     /// # Errors
     /// `self_is_alive` if the record has the wrong state, or ranks below the previous one.
-    pub fn local(&mut self, node: u32, local: &Member, has_left: bool) -> Check {
+    pub fn local(&mut self, node: HostId, local: &Member, has_left: bool) -> Check {
         // §4.16: a quarantined node's own record is dead, with a cause that marks the quarantine.
         let is_out = local.death.as_ref().is_some_and(|death| death.cause.is_quarantine());
         let expected = match (has_left, is_out) {
@@ -195,13 +197,13 @@ impl Views {
             (false, true) => State::Dead,
             (false, false) => State::Alive,
         };
-        ensure(local.state == expected, "self_is_alive", || {
+        ensure(local.state == expected, Oracle::SelfIsAlive, || {
             format!("host {node} holds itself {}, expected {expected}", local.state)
         })?;
 
         let now = rank(local);
-        let before = self.own[node as usize].replace(now);
-        ensure(before.is_none_or(|before| before <= now), "self_is_alive", || {
+        let before = self.own[node].replace(now);
+        ensure(before.is_none_or(|before| before <= now), Oracle::SelfIsAlive, || {
             format!("host {node} went back from {before:?} to {now:?}")
         })?;
 
@@ -211,8 +213,8 @@ impl Views {
     }
 
     /// Records that `subject` has reached the epoch and the incarnation of `own`.
-    fn issue(&mut self, subject: u32, own: &Member) {
-        let highest = self.issued[subject as usize].entry(own.epoch.get()).or_insert(0);
+    fn issue(&mut self, subject: Subject, own: &Member) {
+        let highest = self.issued[subject.index()].entry(own.epoch.get()).or_insert(0);
         *highest = own.incarnation.get().max(*highest);
     }
 
@@ -222,8 +224,8 @@ impl Views {
     ///
     /// # Errors
     /// `own_life` if the change has no reason, or comes after the node has left.
-    pub fn life(&mut self, node: u32, local: &Member, word: Word) -> Check {
-        let at = node as usize;
+    pub fn life(&mut self, node: HostId, local: &Member, word: Word) -> Check {
+        let at = node.index();
         self.says(self.subject_on(node), local);
         let Some((before, then)) = self.word[at].replace((local.clone(), word)) else {
             return Ok(());
@@ -238,30 +240,31 @@ impl Views {
             || before.addr != local.addr
             || is_out(&before) != is_out(local);
 
-        ensure(is_same || (has_cause && !then.has_left), "own_life", || {
+        ensure(is_same || (has_cause && !then.has_left), Oracle::OwnLife, || {
             format!("host {node} went from {before:?} to {local:?}, {then:?} to {word:?}")
         })
     }
 
     /// Records `own`, the member record of a twin: a second live process with the id of `node`.
     /// Other nodes may report this record from now on.
-    pub fn twin(&mut self, node: u32, own: &Member) {
-        self.issue(node, own);
-        self.twins.insert((node, own.epoch.get()));
-        self.says(node, own);
+    pub fn twin(&mut self, node: HostId, own: &Member) {
+        let subject = Subject::of(node);
+        self.issue(subject, own);
+        self.twins.insert((subject, own.epoch.get()));
+        self.says(subject, own);
     }
 
     /// Adds the epoch, address and metadata of `own` to those that `subject` is known to have had.
-    fn says(&mut self, subject: u32, own: &Member) {
+    fn says(&mut self, subject: Subject, own: &Member) {
         if !self.has_had(subject, own) {
             let details = (own.epoch.get(), own.addr, own.metadata.clone());
-            self.details[subject as usize].push(details);
+            self.details[subject.index()].push(details);
         }
     }
 
     /// Returns whether `subject` has had the epoch, address and metadata of `member` together.
-    fn has_had(&self, subject: u32, member: &Member) -> bool {
-        self.details[subject as usize].iter().any(|(epoch, addr, metadata)| {
+    fn has_had(&self, subject: Subject, member: &Member) -> bool {
+        self.details[subject.index()].iter().any(|(epoch, addr, metadata)| {
             *epoch == member.epoch.get() && *addr == member.addr && *metadata == member.metadata
         })
     }
@@ -276,7 +279,7 @@ impl Views {
     /// # Errors
     /// `event_order`, `incarnation_lattice`, `no_resurrection`, `no_forged_incarnation`,
     /// `broadcast_once`, `events_fold`.
-    pub fn event(&mut self, observer: u32, event: &Event) -> Check {
+    pub fn event(&mut self, observer: HostId, event: &Event) -> Check {
         let member = match event {
             Event::Joined(member)
             | Event::Suspected(member)
@@ -288,43 +291,43 @@ impl Views {
             // instead.
             Event::Broadcast { from, number, stamp, .. } if self.has_users => {
                 let name = format!("broadcast {number} of {from} at {stamp}");
-                let is_new = self.given[observer as usize].insert(name.clone().into_bytes());
-                return ensure(is_new || self.forges, "broadcast_once", || {
+                let is_new = self.given[observer].insert(name.clone().into_bytes());
+                return ensure(is_new || self.forges, Oracle::BroadcastOnce, || {
                     format!("host {observer} is given {name} twice")
                 });
             }
             Event::Broadcast { payload, .. } => return self.was_given(observer, payload),
             Event::Lost(count) => {
-                return ensure(false, "resources", || {
+                return ensure(false, Oracle::Resources, || {
                     format!("host {observer} lost {count} events")
                 });
             }
             _ => return Ok(()),
         };
 
-        let Some(subject) = self.index(member.id) else {
-            return ensure(self.forges, "no_forged_incarnation", || {
+        let Some(subject) = self.subject(member.id) else {
+            return ensure(self.forges, Oracle::NoForgedIncarnation, || {
                 format!("host {observer} emits an event about {}, whom nobody started", member.id)
             });
         };
-        ensure(self.subject_on(observer) != subject, "event_order", || {
+        ensure(self.subject_on(observer) != subject, Oracle::EventOrder, || {
             format!("host {observer} emits an event about itself: {event:?}")
         })?;
 
         let now = rank(member);
         let before = self.of(observer, subject);
-        let host = self.identities.host_of(member).unwrap_or(subject);
+        let host = self.identities.host_of(member).unwrap_or(subject.default_host());
         let transition = Transition { observer, subject, host, event, member, before, now };
         self.check_ranks(&transition)?;
-        ensure(is_in_order(before, event, now), "event_order", || transition.describe())?;
+        ensure(is_in_order(before, event, now), Oracle::EventOrder, || transition.describe())?;
         self.check_incarnation(&transition)?;
         self.check_details(&transition)?;
 
         let was_live = before.is_some_and(|before| before.2.is_live());
         let is_live = now.2.is_live();
-        self.seen[observer as usize][subject as usize] = Some(now);
-        self.live[observer as usize] += usize::from(is_live);
-        self.live[observer as usize] -= usize::from(was_live);
+        self.seen[observer][subject.index()] = Some(now);
+        self.live[observer] += usize::from(is_live);
+        self.live[observer] -= usize::from(was_live);
         Ok(())
     }
 
@@ -345,20 +348,20 @@ impl Views {
 
         let has_returned = !old_state.is_live() && state.is_live();
         let is_later_life = (epoch, incarnation) > (old_epoch, old_incarnation);
-        ensure(!has_returned || is_later_life, "no_resurrection", || transition.describe())?;
+        ensure(!has_returned || is_later_life, Oracle::NoResurrection, || transition.describe())?;
 
         let is_lower = now < before || (now == before && !matches!(event, Event::Updated(_)));
-        ensure(!is_lower, "incarnation_lattice", || transition.describe())
+        ensure(!is_lower, Oracle::IncarnationLattice, || transition.describe())
     }
 
     /// Checks that the member has begun the life that the event reports.
     fn check_incarnation(&self, transition: &Transition<'_>) -> Check {
         let (epoch, incarnation, _) = transition.now;
-        let begun = self.issued[transition.subject as usize].get(&epoch).copied();
+        let begun = self.issued[transition.subject.index()].get(&epoch).copied();
         let is_genuine = begun
             .is_some_and(|begun| incarnation <= begun || self.is_users_eviction(transition.event));
 
-        ensure(self.forges || is_genuine, "no_forged_incarnation", || {
+        ensure(self.forges || is_genuine, Oracle::NoForgedIncarnation, || {
             format!("{}; it has begun {begun:?} of that epoch", transition.describe())
         })
     }
@@ -369,31 +372,33 @@ impl Views {
         // Address and metadata are not checked for a member that is dead or has left.
         let is_owners = !member.state.is_live() || self.has_had(subject, member);
 
-        ensure(self.forges || is_owners, "owners_word", || {
-            format!("{}; it has had {:?}", transition.describe(), self.details[subject as usize])
+        ensure(self.forges || is_owners, Oracle::OwnersWord, || {
+            format!("{}; it has had {:?}", transition.describe(), self.details[subject.index()])
         })
     }
 
-    /// Checks `got`, the result of `Membership::get` for `subject` on `observer`, against the
+    /// Checks `got`, the result of `Membership::get` for the node of `host` on `observer`, against the
     /// events that `observer` has emitted.
     ///
     /// # Errors
     /// `events_fold` if the two disagree about a live member; `incarnation_lattice` if a tombstone
     /// ranks below the last event.
-    pub fn got(&self, observer: u32, subject: u32, got: Option<&Member>) -> Check {
-        let seen = self.of(observer, subject);
+    pub fn got(&self, observer: HostId, host: HostId, got: Option<&Member>) -> Check {
+        let seen = self.of(observer, Subject::of(host));
         let got = got.map(rank);
         let describe =
-            || format!("host {observer} of host {subject}: events say {seen:?}, get says {got:?}");
+            || format!("host {observer} of host {host}: events say {seen:?}, get says {got:?}");
 
         match (seen, got) {
             (Some(seen), got) if seen.2.is_live() => {
-                ensure(got == Some(seen), "events_fold", describe)
+                ensure(got == Some(seen), Oracle::EventsFold, describe)
             }
             (Some(seen), Some(got)) if !got.2.is_live() => {
-                ensure(got >= seen, "incarnation_lattice", describe)
+                ensure(got >= seen, Oracle::IncarnationLattice, describe)
             }
-            (_, got) => ensure(got.is_none_or(|got| !got.2.is_live()), "events_fold", describe),
+            (_, got) => {
+                ensure(got.is_none_or(|got| !got.2.is_live()), Oracle::EventsFold, describe)
+            }
         }
     }
 
@@ -402,16 +407,16 @@ impl Views {
     ///
     /// # Errors
     /// `events_fold` if they differ.
-    pub fn snapshot(&self, observer: u32, members: &[Member], live_count: usize) -> Check {
+    pub fn snapshot(&self, observer: HostId, members: &[Member], live_count: usize) -> Check {
         let known =
-            members.iter().filter_map(|member| Some((self.index(member.id)?, rank(member))));
-        let row = &self.seen[observer as usize];
+            members.iter().filter_map(|member| Some((self.subject(member.id)?, rank(member))));
+        let row = &self.seen[observer];
         let is_equal = members.is_sorted_by(|one, next| one.id < next.id)
             && known.clone().count() == self.live_count(observer)
-            && known.clone().all(|(at, rank)| rank.2.is_live() && row[at as usize] == Some(rank));
+            && known.clone().all(|(at, rank)| rank.2.is_live() && row[at.index()] == Some(rank));
         let is_counted = members.len() == live_count;
 
-        ensure(is_equal && is_counted, "events_fold", || {
+        ensure(is_equal && is_counted, Oracle::EventsFold, || {
             format!(
                 "host {observer}: events give {row:?}, the snapshot {members:?}, counted as \
                     {live_count}"
@@ -419,15 +424,19 @@ impl Views {
         })
     }
 
-    /// Returns the index of the node with this id, or `None` if the cluster has no such node.
-    pub fn index(&self, id: NodeId) -> Option<u32> {
-        if self.identities.is_empty() { index(id, self.nodes) } else { self.identities.index(id) }
+    /// Returns the subject of `id`, or `None` if the cluster has no such node.
+    pub fn subject(&self, id: NodeId) -> Option<Subject> {
+        if self.identities.is_empty() {
+            host_of(id, self.nodes).map(Subject::of)
+        } else {
+            self.identities.subject(id)
+        }
     }
 
-    fn was_given(&mut self, observer: u32, payload: &[u8]) -> Check {
+    fn was_given(&mut self, observer: HostId, payload: &[u8]) -> Check {
         let is_known = self.forges || self.broadcasts.contains(payload);
-        let is_new = self.given[observer as usize].insert(payload.to_vec()) || self.forges;
-        ensure(is_known && is_new, "broadcast_once", || {
+        let is_new = self.given[observer].insert(payload.to_vec()) || self.forges;
+        ensure(is_known && is_new, Oracle::BroadcastOnce, || {
             format!("host {observer} is given {payload:?}: made {is_known}, new {is_new}")
         })
     }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Trigger;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 
 /// The longest time of one [`Chaos`], because all its faults are drawn at once.
 const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
@@ -321,8 +323,7 @@ pub(crate) struct OfChaos {
     pub(crate) trigger: Option<Trigger>,
 }
 
-/// The way in which a fault of a [`Chaos`] differs from the same fault in a story. Times are
-/// nanoseconds.
+/// The way in which a fault of a [`Chaos`] differs from the same fault in a story.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     /// It does not differ.
@@ -333,11 +334,11 @@ pub(crate) enum Action {
     WrongClock,
     /// A leave that waits for the previous one's restart. It is dropped if it cannot begin `before`
     /// that time.
-    RestartInTurn { before: u64 },
+    RestartInTurn { before: SimTime },
     /// A power cut that happens only in a write, and then lasts for at most `down_for`.
-    CutInWrite { down_for: u64 },
+    CutInWrite { down_for: Duration },
     /// A power cut from which the host never returns. At its end, `spare` replaces the host.
-    Loss { spare: u32 },
+    Loss { spare: HostId },
     /// The connection whose send has fired the trigger sends nothing more, and is reset at the end.
     CutConnection,
     /// The operation that fires the trigger fails.

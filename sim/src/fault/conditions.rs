@@ -1,8 +1,11 @@
 //! [`Conditions`]: the active faults of one host. Both levels of the simulator use it, as both use
 //! [`Network`](crate::network::Network) for the faults between hosts.
 
+use std::time::Duration;
+
 use crate::base::choices::Odds;
-use crate::base::clock::{HostClock, nanos};
+use crate::base::clock::HostClock;
+use crate::base::time::SimTime;
 use crate::fault::{Answers, Fault};
 
 /// The probability that a crash is a power cut, after which the host neither resets nor refuses
@@ -17,23 +20,23 @@ pub struct Conditions {
     early_timers: u32,
     failing_lookups: u32,
     answers: Vec<Answers>,
-    /// The time between two reads for each active `SlowReader` fault, in nanoseconds.
-    read_intervals: Vec<u64>,
+    /// The time between two reads for each active `SlowReader` fault.
+    read_intervals: Vec<Duration>,
     /// The number of DNS lookups that the host has begun. `Answers::Changing` rotates its answers
     /// by this number.
     pub lookups: u32,
 }
 
 impl Conditions {
-    /// Applies `fault` to the host and its clock at the virtual time `now`, in nanoseconds. Returns
-    /// whether the clock has changed, so that timers have to be set again.
-    pub fn begin(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
+    /// Applies `fault` to the host and its clock at the virtual time `now`. Returns whether the
+    /// clock has changed, so that timers have to be set again.
+    pub fn begin(&mut self, fault: &Fault, clock: &mut HostClock, now: SimTime) -> bool {
         if let Some(count) = self.count_of(fault) {
             *count += 1;
         }
 
         match *fault {
-            Fault::SlowReader { every, .. } => self.read_intervals.push(nanos(every)),
+            Fault::SlowReader { every, .. } => self.read_intervals.push(every),
             Fault::Names { answers, .. } => self.answers.push(answers),
             Fault::Suspend { wall_stops, .. } => clock.stop(now, wall_stops),
             Fault::Clock { step_ms, drift_ppm, .. } => {
@@ -46,13 +49,13 @@ impl Conditions {
     }
 
     /// Ends a fault that has begun. Returns whether the clock has changed.
-    pub fn end(&mut self, fault: &Fault, clock: &mut HostClock, now: u64) -> bool {
+    pub fn end(&mut self, fault: &Fault, clock: &mut HostClock, now: SimTime) -> bool {
         if let Some(count) = self.count_of(fault) {
             *count -= 1;
         }
 
         match *fault {
-            Fault::SlowReader { every, .. } => remove_one(&mut self.read_intervals, &nanos(every)),
+            Fault::SlowReader { every, .. } => remove_one(&mut self.read_intervals, &every),
             Fault::Names { answers, .. } => remove_one(&mut self.answers, &answers),
             Fault::Suspend { .. } => clock.go_on(now),
             Fault::Clock { .. } => clock.drift(now, 0),
@@ -100,9 +103,9 @@ impl Conditions {
         self.answers.last().copied()
     }
 
-    /// Returns the nanoseconds between two reads, if a `SlowReader` fault is active. Of several,
-    /// the slowest applies.
-    pub fn read_interval(&self) -> Option<u64> {
+    /// Returns the time between two reads, if a `SlowReader` fault is active. Of several, the
+    /// slowest applies.
+    pub fn read_interval(&self) -> Option<Duration> {
         self.read_intervals.iter().max().copied()
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Action, Fault, OfChaos, Timed, Trigger};
 use crate::base::span::rounded;
+use crate::base::time::SimTime;
 
 /// A way in which a host dies, or a part of it fails. [`At`](crate::check::At) has a method for
 /// each. A host that has died starts again at the end of the fault.
@@ -81,7 +82,7 @@ pub(crate) struct Scheduled {
 }
 
 impl Scheduled {
-    pub(crate) fn of_host(at: u64, until: u64, node: u32, of_host: HostFault) -> Self {
+    pub(crate) fn of_host(at: SimTime, until: SimTime, node: u32, of_host: HostFault) -> Self {
         let fault = match of_host {
             // The oracles treat a disk fault as a pause: a process stalls while it waits for its
             // disk, and may give up if the disk fails.
@@ -100,10 +101,10 @@ impl Scheduled {
         self.of_chaos?.trigger
     }
 
-    /// Returns the same fault, `time` nanoseconds later.
-    pub(crate) fn delayed_by(mut self, time: u64) -> Self {
-        self.timed.at = self.timed.at.saturating_add(time);
-        self.timed.until = self.timed.until.saturating_add(time);
+    /// Returns the same fault, `time` later.
+    pub(crate) fn delayed_by(mut self, time: Duration) -> Self {
+        self.timed.at += time;
+        self.timed.until += time;
 
         if let Some(OfChaos { action: Action::RestartInTurn { before }, .. }) = &mut self.of_chaos {
             *before += time;

@@ -2,8 +2,10 @@
 //! so each gets a warning.
 
 use std::fmt;
+use std::time::Duration;
 
 use super::{Fault, Plan, Quality};
+use crate::base::time::SimTime;
 
 /// The subject of a warning. A test prints one warning for each, however many seeds cause it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,8 +60,8 @@ impl Mistake {
         }
     }
 
-    /// Returns the warning for `fault`, which is due `at` nanoseconds after the start.
-    pub(crate) fn warning(self, fault: impl fmt::Display, at: u64) -> String {
+    /// Returns the warning for `fault`, which is due `at` after the start.
+    pub(crate) fn warning(self, fault: impl fmt::Display, at: SimTime) -> String {
         let what = match self {
             Self::AfterTheEnd => "never begins, because the run ends first",
             Self::AfterTheCalm => "never begins, because `calm` ends all faults first",
@@ -71,7 +73,7 @@ impl Mistake {
             Self::OnBothSides => "has a host on both sides",
             Self::UnknownHost => "names a host that does not exist: hosts are numbered from 0",
         };
-        format!("the fault `{fault}` at {:?} {what}", std::time::Duration::from_nanos(at))
+        format!("the fault `{fault}` at {at:?} {what}")
     }
 }
 
@@ -85,12 +87,12 @@ fn has_impossible_odds(quality: &Quality) -> bool {
 
 impl Plan {
     /// Returns a warning for each fault that cannot happen as it is written, in a run of `hosts`
-    /// hosts that lasts for `span` nanoseconds.
-    pub fn warnings(&self, hosts: usize, span: u64) -> impl Iterator<Item = String> {
+    /// hosts that lasts for `span`.
+    pub fn warnings(&self, hosts: usize, span: Duration) -> impl Iterator<Item = String> {
         self.faults.iter().filter_map(move |timed| {
             let mistake = match Mistake::of(&timed.fault, hosts) {
                 Some(mistake) => mistake,
-                None if timed.at >= span => Mistake::AfterTheEnd,
+                None if timed.at >= SimTime::after(span) => Mistake::AfterTheEnd,
                 None => return None,
             };
             Some(mistake.warning(&timed.fault, timed.at))

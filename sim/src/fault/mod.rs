@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
 
 pub(crate) use chaos::{Action, OfChaos};
@@ -280,7 +281,12 @@ impl Fault {
         matches!(self, Self::Link { .. } | Self::Cut { .. } | Self::Flap { .. })
     }
 
-    /// Returns the index of the affected node, or `None` for a fault of the network between nodes.
+    /// Returns the affected host, or `None` for a fault of the network between hosts.
+    pub fn host(&self) -> Option<HostId> {
+        self.node().map(HostId::new)
+    }
+
+    /// Returns [`host`](Self::host) as the number that a plan has.
     pub fn node(&self) -> Option<u32> {
         match self {
             &Self::FullPause(node)
@@ -309,7 +315,7 @@ impl Fault {
 
     /// Returns the trace record for the start of this fault, whose number in the plan is `number`.
     pub fn record(&self, number: usize) -> RecordKind {
-        RecordKind::begin(number, self.family(), self.sides(), self.to_string())
+        RecordKind::begin(number, self.family(), self.hosts(), self.to_string())
     }
 
     /// Returns whether this is a user operation (leave, metadata change or broadcast) rather than a
@@ -321,6 +327,12 @@ impl Fault {
     /// Returns the affected nodes as two lists: senders and receivers, the sides of a cut, or the
     /// affected node and the second node involved, if any. An empty list means all nodes for a link
     /// fault, and otherwise none.
+    pub fn hosts(&self) -> (Vec<HostId>, Vec<HostId>) {
+        let (from, to) = self.sides();
+        (HostId::each(&from), HostId::each(&to))
+    }
+
+    /// Returns [`hosts`](Self::hosts) as the numbers that a plan has.
     pub(crate) fn sides(&self) -> (Nodes, Nodes) {
         match self {
             Self::Link { from, to, .. }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::text;
+use crate::base::host::HostId;
 
 /// A way in which the DNS lookups of one node go wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,10 +93,10 @@ impl Impostor {
     /// The cluster name that a `Foreign` impostor uses.
     pub const CLUSTER: &'static str = "another cluster";
 
-    /// Returns the index of the node whose id the impostor uses when it replaces `node`.
-    pub const fn id_of(self, node: u32) -> u32 {
+    /// Returns the host of the node whose id the impostor uses when it replaces `node`.
+    pub const fn id_of(self, node: HostId) -> HostId {
         match self {
-            Self::Twin(of) => of,
+            Self::Twin(of) => HostId::new(of),
             Self::Foreign => node,
         }
     }

@@ -4,19 +4,18 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-
 use super::{Fault, MILD_PAUSE_MAX, Quality, text};
-use crate::base::clock::nanos;
+use crate::base::time::SimTime;
 
-/// A fault with its start and end, in nanoseconds of virtual time.
+/// A fault with its start and end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "text::TimedText", into = "text::TimedText")]
 pub struct Timed {
-    /// The time at which the fault begins, in nanoseconds.
-    pub at: u64,
-    /// The time at which the fault ends, in nanoseconds. `u64::MAX` means never, and then the
-    /// affected nodes need not converge.
-    pub until: u64,
+    /// The time at which the fault begins.
+    pub at: SimTime,
+    /// The time at which the fault ends. [`SimTime::NEVER`] means never, and then the affected
+    /// nodes need not converge.
+    pub until: SimTime,
     /// The fault to apply.
     pub fault: Fault,
 }
@@ -40,11 +39,11 @@ impl Timed {
         self.fault.family() == "corrupt"
     }
 
-    const fn is_endless(&self) -> bool {
-        self.until == u64::MAX
+    fn is_endless(&self) -> bool {
+        self.until == SimTime::NEVER
     }
 
-    const fn is_endless_between_nodes(&self) -> bool {
+    fn is_endless_between_nodes(&self) -> bool {
         self.is_endless() && self.fault.is_between_nodes()
     }
 }
@@ -53,8 +52,8 @@ impl Plan {
     /// Adds a fault that begins at `at` and lasts for `span`.
     #[must_use]
     pub fn with(mut self, at: Duration, span: Duration, fault: Fault) -> Self {
-        let at = nanos(at);
-        self.faults.push(Timed { at, until: at.saturating_add(nanos(span)), fault });
+        let at = SimTime::after(at);
+        self.faults.push(Timed { at, until: at + span, fault });
         self
     }
 
@@ -72,7 +71,7 @@ impl Plan {
         self.faults.iter().all(|timed| match &timed.fault {
             Fault::FullPause(_) => {
                 pauses += 1;
-                pauses == 1 && timed.until.saturating_sub(timed.at) <= nanos(MILD_PAUSE_MAX)
+                pauses == 1 && timed.until.since(timed.at) <= MILD_PAUSE_MAX
             }
             fault => !fault.excuses_deaths(),
         })

@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::nanos;
+use crate::base::time::SimTime;
 use crate::fault::{Fault, MILD_PAUSE_MAX, Nodes, Plan, Quality, Timed};
 
-const SECOND: u64 = 1_000_000_000;
-const MILLI: u64 = 1_000_000;
-/// The time before which most faults do not begin, so that the cluster can form, in nanoseconds.
-const QUIET_START: u64 = 2 * SECOND;
+const SECOND: Duration = Duration::from_secs(1);
+const MILLI: Duration = Duration::from_millis(1);
+/// The time before which most faults do not begin, so that the cluster can form.
+const QUIET_START: Duration = Duration::from_secs(2);
 /// The least number of nodes that a plan must not remove for ever.
 const STAYING_MIN: usize = 2;
 
-/// Draws a random fault plan for `nodes` nodes. Each fault ends within `span` nanoseconds, or
-/// never.
-pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
+/// Draws a random fault plan for `nodes` nodes. Each fault ends within `span`, or never.
+pub fn plan(choices: &mut dyn Choices, nodes: usize, span: Duration) -> Plan {
     let mut draw = Draw::new(choices, nodes, span, 0);
     draw.links();
     draw.cuts();
@@ -36,7 +36,7 @@ pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
 
 /// Draws a plan of only mild faults, which also occur on healthy networks and hosts. None of them
 /// excuses a death or prevents convergence ([`Plan::is_mild`]).
-pub fn mild(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
+pub fn mild(choices: &mut dyn Choices, nodes: usize, span: Duration) -> Plan {
     let mut draw = Draw::new(choices, nodes, span, 0);
     draw.mild_links();
     draw.mild_hosts();
@@ -46,7 +46,7 @@ pub fn mild(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
 struct Draw<'a> {
     choices: &'a mut dyn Choices,
     nodes: usize,
-    span: u64,
+    span: Duration,
     /// The number of the story's call that draws. Only chaos counts its calls.
     call: u32,
     family: u32,
@@ -58,7 +58,7 @@ struct Draw<'a> {
 
 impl<'a> Draw<'a> {
     /// Starts an empty plan. The fault families that it draws are numbered from `family + 1`.
-    fn new(choices: &'a mut dyn Choices, nodes: usize, span: u64, family: u32) -> Self {
+    fn new(choices: &'a mut dyn Choices, nodes: usize, span: Duration, family: u32) -> Self {
         let span = span.max(4 * SECOND);
         Self { choices, nodes, span, call: 0, family, nth: 0, gone: Vec::new(), faults: Vec::new() }
     }
@@ -96,8 +96,24 @@ impl<'a> Draw<'a> {
         u32::try_from(self.scale(least, most)).unwrap_or(u32::MAX)
     }
 
-    fn time(&mut self, least: u64, most: u64) -> Duration {
-        Duration::from_nanos(self.scale(least, most))
+    /// Draws a duration on a logarithmic scale.
+    fn time(&mut self, least: Duration, most: Duration) -> Duration {
+        Duration::from_nanos(self.scale(nanos(least), nanos(most)))
+    }
+
+    /// Draws a duration uniformly from `least..=most`.
+    fn uniform_time(&mut self, least: Duration, most: Duration) -> Duration {
+        Duration::from_nanos(self.number(nanos(least), nanos(most)))
+    }
+
+    /// Draws the beginning of a fault, after the quiet start and before the last fifth of the plan.
+    fn beginning(&mut self) -> SimTime {
+        SimTime::after(self.uniform_time(QUIET_START, self.span * 8 / 10))
+    }
+
+    /// Returns the time at which the plan ends.
+    fn end(&self) -> SimTime {
+        SimTime::after(self.span)
     }
 
     /// Draws a number with a magnitude from 1 to `most`, and a random sign.
@@ -130,14 +146,13 @@ impl<'a> Draw<'a> {
         all.filter(|node| of.binary_search(node).is_err()).collect()
     }
 
-    fn push(&mut self, shortest: u64, longest: u64, fault: Fault) {
-        let at = self.number(QUIET_START, self.span * 8 / 10);
-        let lasts = self.scale(shortest, longest);
+    fn push(&mut self, shortest: Duration, longest: Duration, fault: Fault) {
+        let at = self.beginning();
+        let lasts = self.time(shortest, longest);
 
         // A third of the faults last until the calm (recovery phase), so that it has damage to
         // repair.
-        let until =
-            if self.one_in(3) { self.span } else { at.saturating_add(lasts).min(self.span) };
+        let until = if self.one_in(3) { self.end() } else { (at + lasts).min(self.end()) };
         self.faults.push(Timed { at, until, fault });
     }
 
@@ -149,16 +164,16 @@ impl<'a> Draw<'a> {
         }
 
         self.gone.push(node);
-        let at = self.number(QUIET_START, self.span * 8 / 10);
-        self.faults.push(Timed { at, until: u64::MAX, fault });
+        let at = self.beginning();
+        self.faults.push(Timed { at, until: SimTime::NEVER, fault });
     }
 
     /// Adds `fault`. With a probability of one half it begins at time 0, before the cluster has
     /// formed.
     fn push_maybe_early(&mut self, fault: Fault) {
         if self.one_in(2) {
-            let until = self.scale(100 * MILLI, self.span);
-            self.faults.push(Timed { at: 0, until, fault });
+            let until = SimTime::after(self.time(100 * MILLI, self.span));
+            self.faults.push(Timed { at: SimTime::ZERO, until, fault });
         } else {
             self.push(SECOND, self.span, fault);
         }
@@ -215,9 +230,9 @@ impl<'a> Draw<'a> {
 
         for _ in 0..self.family(700_000, 1) {
             let node = self.node();
-            let at = self.number(QUIET_START, self.span * 8 / 10);
-            let lasts = self.scale(50 * MILLI, nanos(MILD_PAUSE_MAX)).min(nanos(MILD_PAUSE_MAX));
-            let until = (at + lasts).min(self.span);
+            let at = self.beginning();
+            let lasts = self.time(50 * MILLI, MILD_PAUSE_MAX).min(MILD_PAUSE_MAX);
+            let until = (at + lasts).min(self.end());
             self.faults.push(Timed { at, until, fault: Fault::FullPause(node) });
         }
     }
@@ -328,7 +343,11 @@ impl<'a> Draw<'a> {
         for _ in 0..self.family(250_000, 3) {
             let node = self.node();
             let ms = self.signed(3_600_000);
-            self.faults.push(Timed { at: 0, until: u64::MAX, fault: Fault::Offset { node, ms } });
+            self.faults.push(Timed {
+                at: SimTime::ZERO,
+                until: SimTime::NEVER,
+                fault: Fault::Offset { node, ms },
+            });
         }
 
         for _ in 0..self.family(250_000, 3) {
@@ -361,7 +380,7 @@ mod tests {
                     matches!(timed.fault, Fault::Offset { .. } | Fault::LookupFails(_));
                 assert!(timed.at >= QUIET_START || is_from_start, "{timed:?}");
                 assert!(timed.at < timed.until, "{timed:?}");
-                assert!(timed.until <= 60 * SECOND || timed.until == u64::MAX, "{timed:?}");
+                assert!(timed.until <= 60 * SECOND || timed.until == SimTime::NEVER, "{timed:?}");
                 assert!(timed.fault.node().is_none_or(|node| node < 5));
             }
         }

@@ -1,6 +1,6 @@
 use super::*;
 
-const SECOND: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn a_plan_is_read_as_people_write_it() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Fault, Timed};
-use crate::base::clock::nanos;
+use crate::base::time::SimTime;
 
 /// Returns whether `value` is the default, so that its field can be omitted from the JSON.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -31,16 +31,16 @@ struct Share(#[serde(with = "share")] u32);
 
 impl From<TimedText> for Timed {
     fn from(TimedText { at: Span(at), lasts, fault }: TimedText) -> Self {
-        let until = lasts.map_or(u64::MAX, |Span(lasts)| nanos(at).saturating_add(nanos(lasts)));
-        Self { at: nanos(at), until, fault }
+        let at = SimTime::after(at);
+        let until = lasts.map_or(SimTime::NEVER, |Span(lasts)| at + lasts);
+        Self { at, until, fault }
     }
 }
 
 impl From<Timed> for TimedText {
     fn from(Timed { at, until, fault }: Timed) -> Self {
-        let span = |nanos| Span(Duration::from_nanos(nanos));
-        let lasts = if until == u64::MAX { None } else { Some(span(until.saturating_sub(at))) };
-        Self { at: span(at), lasts, fault }
+        let lasts = if until == SimTime::NEVER { None } else { Some(Span(until.since(at))) };
+        Self { at: Span(at.elapsed()), lasts, fault }
     }
 }
 

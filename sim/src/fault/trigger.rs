@@ -1,22 +1,26 @@
 //! [`Trigger`]: the condition of a fault that waits for something that a program does.
 
 use std::fmt;
+use std::time::Duration;
+
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 
 /// The condition on which a fault begins. The fault's planned start only *arms* it, and the fault
-/// keeps its duration when it *fires*. Times are nanoseconds.
+/// keeps its duration when it *fires*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Trigger {
     /// The host that is watched. The fault may hit another.
-    pub(crate) host: u32,
+    pub(crate) host: HostId,
     pub(crate) cue: Cue,
     /// The number of cues that pass before one fires the trigger.
     pub(crate) skips: u64,
     /// The time from that cue to the fault.
-    pub(crate) delay: u64,
+    pub(crate) delay: Duration,
     /// The share of an interrupted send that still leaves the host.
     pub(crate) sent_percent: usize,
     /// The end of the chaos.
-    pub(crate) before: u64,
+    pub(crate) before: SimTime,
     /// The further condition of a [`Cue::Point`].
     pub(crate) at_point: AtPoint,
 }

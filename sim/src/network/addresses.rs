@@ -11,6 +11,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::base::clock::nanos;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::fault::{Addresses, Fault};
 
 /// The number of public addresses through which NAT rotates for one host.
@@ -23,12 +25,12 @@ const NAT_HOSTS: u32 = 1 << 16;
 pub struct AddressBook {
     hosts: u32,
     /// The hosts whose node has an IPv6 address, in ascending order.
-    v6: Vec<u32>,
+    v6: Vec<HostId>,
     /// The active address faults, each as the fault's number, the host and the kind of fault.
-    odd: Vec<(usize, u32, Addresses)>,
+    odd: Vec<(usize, HostId, Addresses)>,
     /// The active take-overs, each as the fault's number, the address's owner and the host that
     /// receives its traffic.
-    taken: Vec<(usize, u32, u32)>,
+    taken: Vec<(usize, HostId, HostId)>,
 }
 
 impl AddressBook {
@@ -40,8 +42,10 @@ impl AddressBook {
 
     pub(super) fn begin(&mut self, number: usize, fault: &Fault) {
         match *fault {
-            Fault::Addresses { node, odd } => self.odd.push((number, node, odd)),
-            Fault::TakeOver { node, by } => self.taken.push((number, node, by)),
+            Fault::Addresses { node, odd } => self.odd.push((number, HostId::new(node), odd)),
+            Fault::TakeOver { node, by } => {
+                self.taken.push((number, HostId::new(node), HostId::new(by)))
+            }
             _ => {}
         }
     }
@@ -52,42 +56,42 @@ impl AddressBook {
     }
 
     /// Gives the node of `host` an IPv6 address for the whole simulation.
-    pub(crate) fn is_v6(&mut self, host: u32) {
+    pub(crate) fn is_v6(&mut self, host: HostId) {
         if let Err(place) = self.v6.binary_search(&host) {
             self.v6.insert(place, host);
         }
     }
 
     /// Returns the address that the node of `host` advertises when it listens on `port`.
-    pub fn home(&self, host: u32, port: u16) -> SocketAddr {
+    pub fn home(&self, host: HostId, port: u16) -> SocketAddr {
         if self.v6.binary_search(&host).is_err() {
             return addr(host, port);
         }
 
-        let high = (host >> 16) as u16;
-        let low = (host & 0xffff) as u16;
+        let high = (host.get() >> 16) as u16;
+        let low = (host.get() & 0xffff) as u16;
         SocketAddr::new(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, high, low).into(), port)
     }
 
     /// Returns the host that advertises the IP address of `of`, even if a fault diverts its
     /// traffic.
-    pub fn owner(&self, of: SocketAddr) -> Option<u32> {
+    pub fn owner(&self, of: SocketAddr) -> Option<HostId> {
         let host = match of.ip().to_canonical() {
             ip @ IpAddr::V4(_) => node_at(SocketAddr::new(ip, 0))?,
             IpAddr::V6(ip) => {
                 let [0xfd00, 0, 0, 0, 0, 0, high, low] = ip.segments() else { return None };
-                u32::from(high) << 16 | u32::from(low)
+                HostId::new(u32::from(high) << 16 | u32::from(low))
             }
         };
 
         // A host advertises an address of only one family, so the other family's has no owner.
-        let is_advertised = host < self.hosts && self.home(host, 0).ip() == of.ip().to_canonical();
+        let is_advertised =
+            host.get() < self.hosts && self.home(host, 0).ip() == of.ip().to_canonical();
         if is_advertised { Some(host) } else { None }
     }
 
-    /// Returns the host that receives traffic for the address `to` at the virtual time `now`, in
-    /// nanoseconds.
-    pub fn host_at(&self, now: u64, to: SocketAddr) -> Option<u32> {
+    /// Returns the host that receives traffic for the address `to` at the virtual time `now`.
+    pub fn host_at(&self, now: SimTime, to: SocketAddr) -> Option<HostId> {
         if let Some(owner) = self.owner(to) {
             if let Some(&(.., by)) = self.taken.iter().find(|(_, node, _)| *node == owner) {
                 return Some(by);
@@ -98,12 +102,12 @@ impl AddressBook {
         // The table at the top of this file explains these address blocks.
         let IpAddr::V4(ip) = to.ip().to_canonical() else { return None };
         let [first, high, middle, low] = ip.octets();
-        let host = u32::from_be_bytes([0, high, middle, low]);
+        let host = HostId::new(u32::from_be_bytes([0, high, middle, low]));
         let found = match first {
             11 => Some(host),
             12 if self.has_moved(host) => Some(host),
             172 if (16..32).contains(&high) => {
-                let host = u32::from_be_bytes([0, 0, middle, low]);
+                let host = HostId::new(u32::from_be_bytes([0, 0, middle, low]));
                 let turn = self.turn(now, host)?;
                 let place = u64::from(high - 16);
                 let age = (turn % NAT_ADDRESSES + NAT_ADDRESSES - place) % NAT_ADDRESSES;
@@ -112,22 +116,22 @@ impl AddressBook {
             }
             _ => None,
         };
-        found.filter(|&host| host < self.hosts)
+        found.filter(|&host| host.get() < self.hosts)
     }
 
     /// Returns the source address that peers see when `host` sends from `bound`, and the fault
     /// family that changed the address, if any.
     pub fn source(
         &self,
-        now: u64,
-        host: u32,
+        now: SimTime,
+        host: HostId,
         bound: SocketAddr,
     ) -> (SocketAddr, Option<&'static str>) {
         if self.odd.is_empty() {
             return (bound, None);
         }
 
-        let [_, high, middle, low] = host.to_be_bytes();
+        let [_, high, middle, low] = host.get().to_be_bytes();
         let of = |first, second| {
             SocketAddr::new(Ipv4Addr::new(first, second, middle, low).into(), bound.port())
         };
@@ -146,7 +150,7 @@ impl AddressBook {
 
     /// Returns the source address `from` as `host` sees it, and whether a fault has made it
     /// IPv4-mapped.
-    pub fn seen_by(&self, host: u32, from: SocketAddr) -> (SocketAddr, bool) {
+    pub fn seen_by(&self, host: HostId, from: SocketAddr) -> (SocketAddr, bool) {
         let is_mapped = self.is_odd(host, |odd| matches!(odd, Addresses::Mapped));
         match from.ip() {
             IpAddr::V4(ip) if is_mapped => {
@@ -161,20 +165,20 @@ impl AddressBook {
         !self.taken.is_empty() || self.odd.iter().any(|(.., odd)| *odd == Addresses::Moves)
     }
 
-    fn has_moved(&self, host: u32) -> bool {
+    fn has_moved(&self, host: HostId) -> bool {
         self.is_odd(host, |odd| matches!(odd, Addresses::Moves))
     }
 
-    fn is_odd(&self, host: u32, which: impl Fn(&Addresses) -> bool) -> bool {
+    fn is_odd(&self, host: HostId, which: impl Fn(&Addresses) -> bool) -> bool {
         self.odd.iter().any(|(_, node, odd)| *node == host && which(odd))
     }
 
     /// Returns how often the NAT in front of `host` has changed its address by the time `now`, or
     /// `None` if the host is not behind NAT.
-    fn turn(&self, now: u64, host: u32) -> Option<u64> {
+    fn turn(&self, now: SimTime, host: HostId) -> Option<u64> {
         self.odd.iter().find_map(|&(_, node, odd)| match odd {
-            Addresses::Nat(every) if node == host && host < NAT_HOSTS => {
-                Some(now / nanos(every).max(1))
+            Addresses::Nat(every) if node == host && host.get() < NAT_HOSTS => {
+                Some(now.as_nanos() / nanos(every).max(1))
             }
             _ => None,
         })
@@ -182,28 +186,27 @@ impl AddressBook {
 }
 
 /// Returns the IPv4 address of the node with index `node`, in `10.0.0.0/8`, with `port`.
-pub fn addr(node: u32, port: u16) -> SocketAddr {
-    let [_, high, middle, low] = node.to_be_bytes();
+pub fn addr(node: HostId, port: u16) -> SocketAddr {
+    let [_, high, middle, low] = node.get().to_be_bytes();
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, high, middle, low)), port)
 }
 
 /// Returns the node index that `addr` encodes, or `None` if it is outside `10.0.0.0/8`. The node
 /// need not exist.
-pub fn node_at(addr: SocketAddr) -> Option<u32> {
+pub fn node_at(addr: SocketAddr) -> Option<HostId> {
     let IpAddr::V4(ip) = addr.ip() else { return None };
     let [10, high, middle, low] = ip.octets() else { return None };
-    Some(u32::from_be_bytes([0, high, middle, low]))
+    Some(HostId::new(u32::from_be_bytes([0, high, middle, low])))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
 
     use super::*;
 
-    const SECOND: u64 = 1_000_000_000;
+    const SECOND: Duration = Duration::from_secs(1);
 
-    fn odd(host: u32, odd: Addresses) -> AddressBook {
+    fn odd(host: HostId, odd: Addresses) -> AddressBook {
         let mut book = AddressBook::new(300);
         book.begin(7, &Fault::Addresses { node: host, odd });
         book

@@ -11,7 +11,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::choices::{Choices, Key, Odds, Site};
-use crate::base::clock::{HostClock, nanos};
+use crate::base::clock::HostClock;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, Quality};
 use bandwidth::{BandwidthChange, Bottleneck};
 
@@ -42,8 +44,8 @@ const LINKS_MAX: usize = 1 << 22;
 /// The delay and damage that the network applies to one copy of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fate {
-    /// The time until the copy arrives, in nanoseconds.
-    pub takes: u64,
+    /// The time until the copy arrives.
+    pub takes: Duration,
     /// The index of the bit that is flipped, if any.
     pub flips: Option<u32>,
     /// The length to which the copy is truncated, in bytes, if it is truncated.
@@ -63,31 +65,30 @@ impl Fate {
 /// The network's decision for one payload on a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamFate {
-    /// The payload arrives at this virtual time, in nanoseconds, unless the stream is reset first.
-    Arrives(u64),
-    /// The payload is lost, and its sender gets an error at this virtual time, in nanoseconds.
-    Vanishes(u64),
+    /// The payload arrives at this virtual time, unless the stream is reset first.
+    Arrives(SimTime),
+    /// The payload is lost, and its sender gets an error at this virtual time.
+    Vanishes(SimTime),
 }
 
 /// The network's decision for one segment of a TCP connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentFate {
-    /// The time until the segment arrives, in nanoseconds.
-    pub takes: u64,
+    /// The time until the segment arrives.
+    pub takes: Duration,
     /// Whether the connection becomes half-open: no more data arrives, and neither end is notified.
     pub falls_silent: bool,
     /// Whether the connection is reset, which notifies both ends.
     pub is_reset: bool,
 }
 
-/// The state of the stream faults on one direction between two nodes. Only affected links have
-/// one. Times are nanoseconds of virtual time.
+/// The state of the stream faults on one direction between two nodes. Only affected links have one.
 #[derive(Clone, Copy, Debug, Default)]
 struct Trouble {
     /// The time until which the stream is half-open, and loses all data.
-    void_until: u64,
+    void_until: SimTime,
     /// The time of the stream's last reset, or 0. Data sent until then is lost.
-    reset_at: u64,
+    reset_at: SimTime,
 }
 
 /// The state of every directed link, with one vector per field. A thousand nodes have a million
@@ -99,7 +100,7 @@ struct Links {
     is_bursting: Vec<bool>,
     /// For each link, the arrival time of its last stream payload, which the next must not
     /// overtake.
-    stream_at: Vec<u64>,
+    stream_at: Vec<SimTime>,
 }
 
 /// An active fault that worsens the quality of some links.
@@ -114,9 +115,9 @@ struct Ill {
 impl Ill {
     /// Returns whether the fault covers the link from `from` to `to`. An empty list of nodes
     /// stands for all nodes.
-    fn affects(&self, from: u32, to: u32) -> bool {
+    fn affects(&self, from: HostId, to: HostId) -> bool {
         let covers = |nodes: &Nodes, node| nodes.is_empty() || nodes.binary_search(&node).is_ok();
-        covers(&self.from, from) && covers(&self.to, to)
+        covers(&self.from, from.get()) && covers(&self.to, to.get())
     }
 }
 
@@ -134,13 +135,13 @@ struct Cut {
 
 impl Cut {
     /// Returns whether the partition currently blocks the direction from `from` to `to`.
-    fn blocks(&self, from: u32, to: u32) -> bool {
+    fn blocks(&self, from: HostId, to: HostId) -> bool {
         if !self.is_on {
             return false;
         }
 
         let crosses = |senders: &Nodes, receivers: &Nodes| {
-            senders.binary_search(&from).is_ok() && receivers.binary_search(&to).is_ok()
+            senders.binary_search(&from.get()).is_ok() && receivers.binary_search(&to.get()).is_ok()
         };
         crosses(&self.from, &self.to) || (!self.one_way && crosses(&self.to, &self.from))
     }
@@ -159,12 +160,12 @@ pub struct Network {
     pub(crate) exact_losses: BTreeSet<usize>,
     cuts: Vec<Cut>,
     /// The nodes that have no file descriptors left, keyed by the number of the fault.
-    exhausted: BTreeMap<usize, u32>,
+    exhausted: BTreeMap<usize, HostId>,
     /// The hosts that lose long packets, each with the greatest length that passes, keyed by the
     /// number of the fault.
-    packet_limits: BTreeMap<usize, (u32, usize)>,
-    troubles: BTreeMap<(u32, u32), Trouble>,
-    bottlenecks: BTreeMap<(u32, u32), Bottleneck>,
+    packet_limits: BTreeMap<usize, (HostId, usize)>,
+    troubles: BTreeMap<(HostId, HostId), Trouble>,
+    bottlenecks: BTreeMap<(HostId, HostId), Bottleneck>,
     /// The mapping between addresses and hosts.
     pub addresses: AddressBook,
     /// The number of payloads that each fault family has affected.
@@ -183,7 +184,7 @@ impl Network {
             links: Links {
                 sent: vec![0; links],
                 is_bursting: vec![false; links],
-                stream_at: vec![0; links],
+                stream_at: vec![SimTime::ZERO; links],
             },
             regions: Regions::default(),
             ills: Vec::new(),
@@ -209,7 +210,7 @@ impl Network {
     pub fn install(&mut self, fault: &Fault, clock: &mut HostClock) {
         match *fault {
             Fault::Offset { ms, .. } => clock.step(ms),
-            Fault::Ipv6(node) => self.addresses.is_v6(node),
+            Fault::Ipv6(node) => self.addresses.is_v6(HostId::new(node)),
             _ => return,
         }
         self.count_fault(fault.family());
@@ -217,7 +218,7 @@ impl Network {
 
     /// Returns the source address that peers see when `host` sends from `bound`. Counts the fault
     /// that changed the address, if any.
-    pub fn source(&mut self, now: u64, host: u32, bound: SocketAddr) -> SocketAddr {
+    pub fn source(&mut self, now: SimTime, host: HostId, bound: SocketAddr) -> SocketAddr {
         let (source, family) = self.addresses.source(now, host, bound);
         if let Some(family) = family {
             self.count_fault(family);
@@ -228,7 +229,7 @@ impl Network {
     /// Returns the source address `from` as `host` sees it, which may be IPv4-mapped. Counts that
     /// fault.
     #[inline]
-    pub fn seen_by(&mut self, host: u32, from: SocketAddr) -> SocketAddr {
+    pub fn seen_by(&mut self, host: HostId, from: SocketAddr) -> SocketAddr {
         let (from, is_mapped) = self.addresses.seen_by(host, from);
         if is_mapped {
             self.count_fault("mapped");
@@ -261,19 +262,19 @@ impl Network {
                 let one_way = *one_way;
                 self.cuts.push(Cut { fault: number, from, to, one_way, kind, is_on: true });
             }
-            Fault::NoDescriptors(node) => _ = self.exhausted.insert(number, *node),
+            Fault::NoDescriptors(node) => _ = self.exhausted.insert(number, HostId::new(*node)),
             _ => self.addresses.begin(number, fault),
         }
     }
 
     /// Loses the packets of more than `len_max` bytes to and from `host`, until the fault `number`
     /// ends.
-    pub(crate) fn limit_packets(&mut self, number: usize, host: u32, len_max: usize) {
+    pub(crate) fn limit_packets(&mut self, number: usize, host: HostId, len_max: usize) {
         self.packet_limits.insert(number, (host, len_max));
     }
 
     /// Returns whether [`Network::limit_packets`] stops a packet of `len` bytes.
-    pub(crate) fn is_too_long(&self, from: u32, to: u32, len: usize) -> bool {
+    pub(crate) fn is_too_long(&self, from: HostId, to: HostId, len: usize) -> bool {
         let mut limits = self.packet_limits.values();
         limits.any(|(host, len_max)| [from, to].contains(host) && len > *len_max)
     }
@@ -300,19 +301,19 @@ impl Network {
     ///
     /// # Errors
     /// "Too many open files" while the node has a `NoDescriptors` fault.
-    pub fn descriptor(&self, node: u32) -> std::io::Result<()> {
+    pub fn descriptor(&self, node: HostId) -> std::io::Result<()> {
         let is_exhausted = self.exhausted.values().any(|&other| other == node);
         if is_exhausted { Err(std::io::Error::other("too many open files")) } else { Ok(()) }
     }
 
     /// Returns whether a partition currently blocks the direction from `from` to `to`.
-    pub fn is_cut(&self, from: u32, to: u32) -> bool {
+    pub fn is_cut(&self, from: HostId, to: HostId) -> bool {
         self.cut_by(from, to).is_some()
     }
 
     /// Returns whether a partition blocks a payload from `from` to `to`, and counts the fault if
     /// so.
-    pub fn stops(&mut self, from: u32, to: u32) -> bool {
+    pub fn stops(&mut self, from: HostId, to: HostId) -> bool {
         let Some(kind) = self.cut_by(from, to) else { return false };
         self.applied.cut[kind] += 1;
         true
@@ -320,13 +321,13 @@ impl Network {
 
     /// Returns whether stream traffic from `from` to `to` is currently blocked. `is_opening` is
     /// true for an attempt to open a connection.
-    pub fn is_stream_cut(&self, from: u32, to: u32, is_opening: bool) -> bool {
+    pub fn is_stream_cut(&self, from: HostId, to: HostId, is_opening: bool) -> bool {
         let quality = self.quality(from, to);
         self.is_cut(from, to) || quality.no_streams || (is_opening && quality.opens_lost)
     }
 
     /// Returns [`is_stream_cut`](Self::is_stream_cut), and counts the fault.
-    pub fn stops_stream(&mut self, from: u32, to: u32, is_opening: bool) -> bool {
+    pub fn stops_stream(&mut self, from: HostId, to: HostId, is_opening: bool) -> bool {
         if self.stops(from, to) {
             return true;
         }
@@ -340,7 +341,7 @@ impl Network {
 
     /// Returns whether a firewall refuses connections from `from` to `to`, and counts the fault if
     /// so.
-    pub fn refuses(&mut self, from: u32, to: u32) -> bool {
+    pub fn refuses(&mut self, from: HostId, to: HostId) -> bool {
         let refuses = self.quality(from, to).opens_refused;
         self.applied.planes[2] += u64::from(refuses);
         refuses
@@ -348,14 +349,14 @@ impl Network {
 
     /// Returns whether a proxy accepts connections from `from` to `to` while `to` is down, and
     /// counts the fault if so.
-    pub fn is_proxied(&mut self, from: u32, to: u32) -> bool {
+    pub fn is_proxied(&mut self, from: HostId, to: HostId) -> bool {
         let is_proxied = self.quality(from, to).proxy;
         self.applied.planes[3] += u64::from(is_proxied);
         is_proxied
     }
 
     /// Returns the [`Cut::kind`] of the first partition that blocks the way from `from` to `to`.
-    fn cut_by(&self, from: u32, to: u32) -> Option<usize> {
+    fn cut_by(&self, from: HostId, to: HostId) -> Option<usize> {
         self.cuts.iter().find(|cut| cut.blocks(from, to)).map(|cut| cut.kind)
     }
 
@@ -364,8 +365,8 @@ impl Network {
     pub fn datagram(
         &mut self,
         choices: &mut dyn Choices,
-        now: u64,
-        (from, to): (u32, u32),
+        now: SimTime,
+        (from, to): (HostId, HostId),
         len: usize,
     ) -> [Option<Fate>; 2] {
         let nth = self.count(from, to);
@@ -383,13 +384,14 @@ impl Network {
 
         let waits = match self.bottleneck(now, (from, to), quality.bandwidth) {
             Some(bottleneck) => bottleneck.queue(now, len),
-            None => Some(0),
+            None => Some(Duration::ZERO),
         };
         // A full queue drops the datagram.
         let Some(waits) = waits else { return [None; 2] };
 
         // The order of the draws is fixed, because a fuzzer's input answers them in order.
-        let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
+        let mut ask =
+            |site, odds| ask(choices, Key { site, who: from.get(), whom: to.get(), nth }, odds);
         if self.is_lost(&quality, from, to, &mut ask) {
             self.applied.lost += 1;
             return [None; 2];
@@ -410,15 +412,18 @@ impl Network {
         let jitter = ask(Site::Jitter, Odds::up_to(256));
         let takes = waits + latency(&quality, jitter);
         self.applied.delayed += u64::from(quality.delay > self.latency_min(from, to));
-        let first = Fate { takes: takes + u64::from(late_ms) * 1_000_000, flips, cut_to };
+        let first = Fate { takes: takes + Duration::from_millis(late_ms.into()), flips, cut_to };
 
         let again_ms = ask(Site::Duplicate, Odds { per_million: quality.duplicate, most: 50 });
         if again_ms == 0 {
             return [Some(first), None];
         }
         self.applied.duplicated += 1;
-        let second =
-            Fate { takes: takes + u64::from(again_ms) * 1_000_000, flips: None, cut_to: None };
+        let second = Fate {
+            takes: takes + Duration::from_millis(again_ms.into()),
+            flips: None,
+            cut_to: None,
+        };
         [Some(first), Some(second)]
     }
 
@@ -427,15 +432,15 @@ impl Network {
     pub fn stream(
         &mut self,
         choices: &mut dyn Choices,
-        now: u64,
-        (from, to): (u32, u32),
+        now: SimTime,
+        (from, to): (HostId, HostId),
         len: usize,
     ) -> StreamFate {
         let ask = |key, odds| ask(choices, key, odds);
         let (SegmentFate { takes, falls_silent, is_reset }, quality) = self.draw(from, to, 2, ask);
 
         if falls_silent {
-            self.troubles.entry((from, to)).or_default().void_until = now + nanos(HALF_OPEN_FOR);
+            self.troubles.entry((from, to)).or_default().void_until = now + HALF_OPEN_FOR;
         }
         if let Some(trouble) = self.troubles.get(&(from, to))
             && trouble.void_until > now
@@ -454,20 +459,20 @@ impl Network {
         // The payload must not overtake the one before it on this link.
         let waits = self.stream_waits(now, (from, to), len, quality.bandwidth);
         let link = self.link(from, to);
-        let at = (now + waits + takes).max(self.links.stream_at[link] + 1);
+        let at = (now + waits + takes).max(self.links.stream_at[link] + Duration::from_nanos(1));
         self.links.stream_at[link] = at;
         StreamFate::Arrives(at)
     }
 
     /// Returns whether the stream from `from` to `to` was reset at or after the time `sent_at`.
-    pub fn was_reset(&self, from: u32, to: u32, sent_at: u64) -> bool {
+    pub fn was_reset(&self, from: HostId, to: HostId, sent_at: SimTime) -> bool {
         // The table is empty unless streams are reset on purpose.
         if self.troubles.is_empty() {
             return false;
         }
 
         let Some(trouble) = self.troubles.get(&(from, to)) else { return false };
-        trouble.reset_at != 0 && sent_at <= trouble.reset_at
+        trouble.reset_at != SimTime::ZERO && sent_at <= trouble.reset_at
     }
 
     /// Draws the delay of one TCP segment, including retransmissions, and whether its connection
@@ -475,23 +480,23 @@ impl Network {
     pub fn segment(
         &mut self,
         choices: &mut dyn Choices,
-        now: u64,
-        (from, to): (u32, u32),
+        now: SimTime,
+        (from, to): (HostId, HostId),
         len: usize,
     ) -> SegmentFate {
         let (waits, fate) = self.queue_segment(choices, now, (from, to), len);
         SegmentFate { takes: waits + fate.takes, ..fate }
     }
 
-    /// Returns the nanoseconds that a [`segment`](Self::segment) waits for bandwidth, and its fate
+    /// Returns the time that a [`segment`](Self::segment) waits for bandwidth, and its fate
     /// from then on.
     pub(crate) fn queue_segment(
         &mut self,
         choices: &mut dyn Choices,
-        now: u64,
-        (from, to): (u32, u32),
+        now: SimTime,
+        (from, to): (HostId, HostId),
         len: usize,
-    ) -> (u64, SegmentFate) {
+    ) -> (Duration, SegmentFate) {
         let (fate, quality) = self.draw(from, to, 1, |key, odds| choices.choose(key, odds));
         self.applied.half_open += u64::from(fate.falls_silent);
         self.applied.reset += u64::from(fate.is_reset);
@@ -499,21 +504,27 @@ impl Network {
     }
 
     /// Draws whether one transmission of a TCP segment is lost to a fault in `exact_losses`.
-    pub(crate) fn loses_segment(&mut self, choices: &mut dyn Choices, from: u32, to: u32) -> bool {
+    pub(crate) fn loses_segment(
+        &mut self,
+        choices: &mut dyn Choices,
+        from: HostId,
+        to: HostId,
+    ) -> bool {
         let quality = self.quality_under(from, to, |fault| self.exact_losses.contains(&fault));
         if from == to || (quality.loss == 0 && quality.burst.is_none()) {
             return false;
         }
 
         let nth = self.count(from, to);
-        let mut ask = |site, odds| ask(choices, Key { site, who: from, whom: to, nth }, odds);
+        let mut ask =
+            |site, odds| ask(choices, Key { site, who: from.get(), whom: to.get(), nth }, odds);
         let is_lost = self.is_lost(&quality, from, to, &mut ask);
         self.applied.retransmitted += u64::from(is_lost);
         is_lost
     }
 
     /// Returns the bytes that the link from `from` to `to` carries in one round trip.
-    pub(crate) fn bandwidth_delay_product(&self, from: u32, to: u32) -> usize {
+    pub(crate) fn bandwidth_delay_product(&self, from: HostId, to: HostId) -> usize {
         let there = self.quality(from, to);
         let back = self.quality(to, from);
 
@@ -527,7 +538,10 @@ impl Network {
 
     /// Applies the current bandwidths to the links' queues, after a fault has begun or ended.
     /// Returns the links whose bandwidth has changed.
-    pub(crate) fn update_bandwidths(&mut self, now: u64) -> BTreeMap<(u32, u32), BandwidthChange> {
+    pub(crate) fn update_bandwidths(
+        &mut self,
+        now: SimTime,
+    ) -> BTreeMap<(HostId, HostId), BandwidthChange> {
         let mut changes = BTreeMap::new();
         for ((from, to), mut bottleneck) in std::mem::take(&mut self.bottlenecks) {
             let bandwidth = self.quality(from, to).bandwidth;
@@ -548,14 +562,14 @@ impl Network {
     /// them with the link's quality. The delay excludes queueing for bandwidth.
     fn draw(
         &mut self,
-        from: u32,
-        to: u32,
-        latencies: u64,
+        from: HostId,
+        to: HostId,
+        latencies: u32,
         mut choose: impl FnMut(Key, Odds) -> u32,
     ) -> (SegmentFate, Quality) {
         let nth = self.count(from, to);
         let quality = self.quality(from, to);
-        let mut ask = |site, odds| choose(Key { site, who: from, whom: to, nth }, odds);
+        let mut ask = |site, odds| choose(Key { site, who: from.get(), whom: to.get(), nth }, odds);
 
         // `loses_segment` draws the losses of the faults in `exact_losses`.
         let harsh = self.quality_under(from, to, |fault| !self.exact_losses.contains(&fault));
@@ -569,33 +583,32 @@ impl Network {
 
         let jitter = ask(Site::Jitter, Odds::up_to(256));
         // Each retransmission waits twice as long as the one before.
-        let takes =
-            latencies * latency(&quality, jitter) + nanos(RETRANSMIT_AFTER) * ((1 << times) - 1);
+        let takes = latencies * latency(&quality, jitter) + RETRANSMIT_AFTER * ((1 << times) - 1);
         (SegmentFate { takes, falls_silent, is_reset }, quality)
     }
 
     /// Starts a new stream from `from` to `to`, whose payloads need not wait for those of the
     /// broken one.
-    pub fn reset_stream(&mut self, from: u32, to: u32) {
+    pub fn reset_stream(&mut self, from: HostId, to: HostId) {
         let link = self.link(from, to);
-        self.links.stream_at[link] = 0;
+        self.links.stream_at[link] = SimTime::ZERO;
         self.discard_stream_data(from, to);
     }
 
     /// Frees the bandwidth from `from` to `to` that the unsent data of a broken stream would use.
-    pub(crate) fn discard_stream_data(&mut self, from: u32, to: u32) {
+    pub(crate) fn discard_stream_data(&mut self, from: HostId, to: HostId) {
         self.bottlenecks.entry((from, to)).and_modify(Bottleneck::discard_stream_data);
     }
 
-    /// Returns the nanoseconds until `len` bytes of a stream are transmitted.
+    /// Returns the time until `len` bytes of a stream are transmitted.
     fn stream_waits(
         &mut self,
-        now: u64,
-        way: (u32, u32),
+        now: SimTime,
+        way: (HostId, HostId),
         len: usize,
         bandwidth: Option<u32>,
-    ) -> u64 {
-        let Some(bottleneck) = self.bottleneck(now, way, bandwidth) else { return 0 };
+    ) -> Duration {
+        let Some(bottleneck) = self.bottleneck(now, way, bandwidth) else { return Duration::ZERO };
         bottleneck.queue_stream(now, len)
     }
 
@@ -603,8 +616,8 @@ impl Network {
     /// the payload has to wait.
     fn bottleneck(
         &mut self,
-        now: u64,
-        way: (u32, u32),
+        now: SimTime,
+        way: (HostId, HostId),
         bandwidth: Option<u32>,
     ) -> Option<&mut Bottleneck> {
         let bandwidth = bandwidth?;
@@ -619,8 +632,8 @@ impl Network {
     fn is_lost(
         &mut self,
         quality: &Quality,
-        from: u32,
-        to: u32,
+        from: HostId,
+        to: HostId,
         ask: &mut impl FnMut(Site, Odds) -> u32,
     ) -> bool {
         let Some([enter, leave, loss]) = quality.burst else {
@@ -642,16 +655,16 @@ impl Network {
         is_lost || ask(Site::Loss, Odds::chance(quality.loss)) > 0
     }
 
-    fn latency_min(&self, from: u32, to: u32) -> Duration {
+    fn latency_min(&self, from: HostId, to: HostId) -> Duration {
         self.regions.latency(from, to).map_or(LATENCY_MIN, |latency| latency.max(LATENCY_MIN))
     }
 
-    fn quality(&self, from: u32, to: u32) -> Quality {
+    fn quality(&self, from: HostId, to: HostId) -> Quality {
         self.quality_under(from, to, |_| true)
     }
 
     /// Returns the quality of a link under the active faults whose numbers `counts` accepts.
-    fn quality_under(&self, from: u32, to: u32, counts: impl Fn(usize) -> bool) -> Quality {
+    fn quality_under(&self, from: HostId, to: HostId, counts: impl Fn(usize) -> bool) -> Quality {
         let delay = self.latency_min(from, to);
         let sound = Quality { delay, jitter: LATENCY_JITTER, ..Quality::default() };
         if self.ills.is_empty() {
@@ -663,7 +676,7 @@ impl Network {
     }
 
     /// Counts a payload on a link, and returns its number, which keys its random choices.
-    fn count(&mut self, from: u32, to: u32) -> u32 {
+    fn count(&mut self, from: HostId, to: HostId) -> u32 {
         let link = self.link(from, to);
         let sent = &mut self.links.sent[link];
         *sent = sent.wrapping_add(1);
@@ -672,9 +685,9 @@ impl Network {
 
     /// Returns the index of a directed link in the per-link tables. The two directions of a pair
     /// are adjacent, so that a reply finds its counter in the CPU cache.
-    fn link(&self, from: u32, to: u32) -> usize {
-        let low = from.min(to) as usize;
-        let high = from.max(to) as usize;
+    fn link(&self, from: HostId, to: HostId) -> usize {
+        let low = from.min(to).index();
+        let high = from.max(to).index();
         let at = high * high + 2 * low + usize::from(from > to);
         at & (self.links.sent.len() - 1)
     }
@@ -686,9 +699,9 @@ fn ask(choices: &mut dyn Choices, key: Key, odds: Odds) -> u32 {
     if odds.per_million == 0 || odds.most == 0 { 0 } else { choices.choose(key, odds) }
 }
 
-/// Returns the nanoseconds of one trip. `jitter` is the share of the link's jitter, in 256ths.
-fn latency(quality: &Quality, jitter: u32) -> u64 {
-    nanos(quality.delay) + nanos(quality.jitter) * u64::from(jitter) / 256
+/// Returns the time of one trip. `jitter` is the share of the link's jitter, in 256ths.
+fn latency(quality: &Quality, jitter: u32) -> Duration {
+    quality.delay + quality.jitter * jitter / 256
 }
 
 #[cfg(test)]

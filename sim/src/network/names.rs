@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use super::{FIRST_PORT, Network, addr};
+use crate::base::host::HostId;
 use crate::fault::Answers;
 use crate::fault::conditions::Conditions;
 
@@ -29,17 +30,17 @@ impl Network {
     /// and `lookups` is the number of lookups that the host has begun.
     pub fn resolve(
         &self,
-        (host, port): (u32, u16),
+        (host, port): (HostId, u16),
         (answers, lookups): (Option<Answers>, u32),
         names: &[SocketAddr],
         place: usize,
     ) -> Vec<SocketAddr> {
         match answers {
-            Some(Answers::Partial) if (place + host as usize) % 2 == 1 => Vec::new(),
+            Some(Answers::Partial) if (place + host.index()) % 2 == 1 => Vec::new(),
             Some(Answers::Changing) => vec![names[(place + lookups as usize) % names.len()]],
             Some(Answers::Foreign) => {
                 let nobody = u32::try_from(self.nodes).unwrap_or(0) + SEEDS;
-                vec![self.addresses.home(host, port), addr(nobody, FIRST_PORT)]
+                vec![self.addresses.home(host, port), addr(HostId::new(nobody), FIRST_PORT)]
             }
             _ => vec![names[place]],
         }

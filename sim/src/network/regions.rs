@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use chinwag_core::excerpt;
 
+use crate::base::host::HostId;
+
 /// The region of each host, and the round trips between regions. By default there are no regions,
 /// and all hosts share one local network.
 #[derive(Debug, Default)]
 pub(crate) struct Regions {
     names: Vec<String>,
     /// Each host's index into `names`.
-    of_host: BTreeMap<u32, usize>,
+    of_host: BTreeMap<HostId, usize>,
     /// The round trips, by the indices of two regions in either order.
     round_trips: BTreeMap<(usize, usize), Duration>,
 }
@@ -70,7 +72,7 @@ impl Regions {
         }
 
         for &host in hosts {
-            if self.of_host.insert(host, self.names.len()).is_some() {
+            if self.of_host.insert(HostId::new(host), self.names.len()).is_some() {
                 return Err(RegionsError::HostTwice(host));
             }
         }
@@ -104,23 +106,24 @@ impl Regions {
 
     /// Checks that the regions hold exactly the hosts `0..hosts`.
     pub(crate) fn check_hosts(&self, hosts: u32) -> Result<(), RegionsError> {
-        if let Some((&host, _)) = self.of_host.range(hosts..).next() {
-            return Err(RegionsError::HostUnknown { host, hosts });
+        if let Some((&host, _)) = self.of_host.range(HostId::new(hosts)..).next() {
+            return Err(RegionsError::HostUnknown { host: host.get(), hosts });
         }
-        if let Some(host) = (0..hosts).find(|host| !self.of_host.contains_key(host)) {
+        if let Some(host) = (0..hosts).find(|host| !self.of_host.contains_key(&HostId::new(*host)))
+        {
             return Err(RegionsError::HostMissing(host));
         }
         Ok(())
     }
 
     /// Returns the data centre of the node on `host`: its region, or else `eu` and `us` by turns.
-    pub(crate) fn data_center(&self, host: u32) -> &str {
-        let by_turns = ["eu", "us"][host as usize % 2];
+    pub(crate) fn data_center(&self, host: HostId) -> &str {
+        let by_turns = ["eu", "us"][host.index() % 2];
         self.of_host.get(&host).map_or(by_turns, |&region| &self.names[region])
     }
 
     /// Returns the one-way latency between two hosts, or `None` if they share a local network.
-    pub(super) fn latency(&self, from: u32, to: u32) -> Option<Duration> {
+    pub(super) fn latency(&self, from: HostId, to: HostId) -> Option<Duration> {
         let pair = (*self.of_host.get(&from)?, *self.of_host.get(&to)?);
         self.round_trips.get(&pair).map(|round_trip| *round_trip / 2)
     }

@@ -2,7 +2,7 @@ use super::*;
 use crate::base::choices::{Seeded, Tape};
 use crate::fault::QUEUE_MAX;
 
-const CALM: u64 = 250_000;
+const CALM: Duration = Duration::from_micros(250);
 
 fn with(quality: Quality) -> Network {
     let mut network = Network::new(4);

@@ -6,6 +6,8 @@ use std::fmt;
 use chinwag::NodeId;
 
 use super::environment::Environment;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::base::trace::Topic;
 use crate::base::trace::record::RecordKind;
 
@@ -16,8 +18,8 @@ const LONG_ID_LEN_MIN: usize = 10;
 
 /// A line that the cluster has not yet taken into the run's log.
 pub(super) struct Activity {
-    /// The true time, in nanoseconds.
-    pub(super) at: u64,
+    /// The true time.
+    pub(super) at: SimTime,
     pub(super) topic: Topic,
     pub(super) text: String,
 }
@@ -27,7 +29,7 @@ pub(super) struct Activity {
 pub(super) struct ActivityLog {
     pub(super) lines: Vec<Activity>,
     /// The host on which each id has last started.
-    pub(super) hosts_by_id: BTreeMap<NodeId, u32>,
+    pub(super) hosts_by_id: BTreeMap<NodeId, HostId>,
 }
 
 impl ActivityLog {
@@ -35,7 +37,7 @@ impl ActivityLog {
     pub(super) fn log(
         &mut self,
         env: &mut Environment,
-        host: Option<u32>,
+        host: Option<HostId>,
         topic: Topic,
         phrase: fmt::Arguments<'_>,
     ) {
@@ -80,7 +82,7 @@ impl ActivityLog {
         named + rest
     }
 
-    fn host_of(&self, id: &str) -> Option<u32> {
+    fn host_of(&self, id: &str) -> Option<HostId> {
         let id = NodeId::from(id.parse::<u64>().ok()?);
         self.hosts_by_id.get(&id).copied()
     }

@@ -21,6 +21,7 @@ use super::engine::Inner;
 use super::runtime::{Virtual, VirtualTimer};
 use super::tasks::{Origin, TaskId};
 use super::waiting::WaitingTask;
+use crate::base::host::HostId;
 use crate::base::panics::Panic;
 
 pub(crate) use event_loop::{EventLoop, enter_ended_runtime, is_in_tokio_task};
@@ -75,12 +76,12 @@ pub(super) enum Entry {
 /// A failure of tokio code, which ends the run. A `host` of `None` means the test itself.
 pub(crate) enum TokioFailure {
     Panic {
-        host: Option<u32>,
+        host: Option<HostId>,
         panic: Panic,
     },
     /// A job of `spawn_blocking` has not ended within [`BLOCKS_MAX`].
     Blocked {
-        host: Option<u32>,
+        host: Option<HostId>,
     },
 }
 
@@ -88,7 +89,7 @@ pub(crate) enum TokioFailure {
 pub(super) struct Bridge {
     world: Arc<Inner>,
     /// The runtimes of living processes by host, and that of the test itself under `None`.
-    runtimes: BTreeMap<Option<u32>, Attached>,
+    runtimes: BTreeMap<Option<HostId>, Attached>,
     pub(super) failure: Option<TokioFailure>,
     /// Whether a task or a blocking job was spawned on any runtime.
     pub(super) has_spawned: bool,
@@ -107,7 +108,7 @@ impl Bridge {
     /// runs the blocking jobs that `work` has queued.
     pub(super) fn enter<T>(
         &mut self,
-        host: Option<u32>,
+        host: Option<HostId>,
         entry: Entry,
         work: impl FnOnce() -> T,
     ) -> T {
@@ -164,7 +165,7 @@ impl Bridge {
     }
 
     /// Removes the runtime of `host`. Dropping it drops its tasks in a nondeterministic order.
-    pub(super) fn remove(&mut self, host: Option<u32>) -> Option<EventLoop> {
+    pub(super) fn remove(&mut self, host: Option<HostId>) -> Option<EventLoop> {
         self.runtimes.remove(&host).map(|runtime| runtime.event_loop)
     }
 }
@@ -191,7 +192,7 @@ impl Attached {
         Self { event_loop, owner, pumped_by, pump, timer, deadline: Instant::FAR_FUTURE }
     }
 
-    fn of_process(world: &Arc<Inner>, host: u32) -> Self {
+    fn of_process(world: &Arc<Inner>, host: HostId) -> Self {
         let timer = VirtualTimer::new(world, Some(host));
         let state = &mut *world.state();
         let process = Virtual::new(world.clone(), host, state.host_state(host).process);

@@ -54,6 +54,8 @@ use super::engine::{Engine, EngineStep};
 use super::events::Step;
 use super::names::host_name;
 use crate::base::choices::Choices;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::base::trace::record::Trace;
 use crate::checker::oracles::Oracles;
 use crate::checker::{Check, Violation};
@@ -108,13 +110,13 @@ impl Cluster {
         cluster
     }
 
-    /// Returns the number of hosts.
-    pub fn hosts(&self) -> u32 {
-        self.processes.hosts().end
+    /// Returns all hosts, in order.
+    pub fn hosts(&self) -> impl ExactSizeIterator<Item = HostId> + use<> {
+        self.processes.hosts()
     }
 
     /// Returns the node on `host`, if one runs there.
-    pub fn node(&self, host: u32) -> Option<&Node> {
+    pub fn node(&self, host: HostId) -> Option<&Node> {
         self.processes.node(host)
     }
 
@@ -127,8 +129,8 @@ impl Cluster {
         Judge(self.survey())
     }
 
-    /// Schedules the start of the process on `host` for true (simulator) time `at`, in nanoseconds.
-    pub fn start_at(&self, at: u64, host: u32) {
+    /// Schedules the start of the process on `host` for true (simulator) time `at`.
+    pub fn start_at(&self, at: SimTime, host: HostId) {
         self.engine.with(|state| state.env.schedule(at, Step::Start(host)));
     }
 
@@ -140,13 +142,13 @@ impl Cluster {
         self.engine.with(|state| {
             let env = &mut state.env;
             // The fault may change the host's clock or its address from the start.
-            if let Some(node) = timed.fault.node() {
-                env.network.install(&timed.fault, &mut env.hosts[node as usize].clock);
+            if let Some(node) = timed.fault.host() {
+                env.network.install(&timed.fault, &mut env.hosts[node].clock);
                 state.names.set(env, &host_name(node), node);
             }
 
             env.schedule(timed.at, Step::Begin(number));
-            if timed.until != u64::MAX {
+            if timed.until != SimTime::NEVER {
                 env.schedule(timed.until, Step::End(number));
             }
         });
@@ -160,7 +162,7 @@ impl Cluster {
 
     /// Polls one task, or handles one event that is due by `until`, and runs the oracles. Returns
     /// `false` if there was nothing to do.
-    pub fn step(&mut self, until: u64) -> Result<bool, Violation> {
+    pub fn step(&mut self, until: SimTime) -> Result<bool, Violation> {
         let turn = self.engine.turn(until);
         self.engine.check_outside()?;
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::activity::ActivityLog;
+use crate::base::host::HostId;
 use crate::base::panics::Panic;
 use crate::checker::finding::Finding;
 use crate::fault::Concern;
@@ -14,9 +15,9 @@ pub(crate) struct Diagnostics {
     pub(crate) tolerated: BTreeSet<Finding>,
     pub(crate) warnings: BTreeMap<Concern, String>,
     /// The host and the message of each task that has panicked.
-    pub(super) panics: Vec<(u32, String)>,
+    pub(super) panics: Vec<(HostId, String)>,
     /// A panic of user code that chinwag has caught, and its host. `None` means the test itself.
-    pub(crate) caught_panic: Option<(Option<u32>, Panic)>,
+    pub(crate) caught_panic: Option<(Option<HostId>, Panic)>,
     /// Descriptions of the data lost in power cuts.
     pub(super) disk_losses: Vec<String>,
     pub(super) activity: ActivityLog,

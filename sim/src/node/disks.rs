@@ -14,7 +14,8 @@ use super::events::Step;
 use super::moment::Moment;
 use super::timers::Timers;
 use crate::base::choices::{Odds, Site};
-use crate::base::clock::nanos;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{Cue, DiskFault};
 use crate::node::files::{FileId, Files};
@@ -55,41 +56,41 @@ pub(crate) struct Disks(Vec<HostDisk>);
 
 impl Disks {
     pub(super) fn new(hosts: usize) -> Self {
-        Self((0..).take(hosts).map(|host| HostDisk { host, ..HostDisk::default() }).collect())
+        Self(HostId::all(hosts).map(|host| HostDisk { host, ..HostDisk::default() }).collect())
     }
 
-    pub(crate) fn of(&mut self, host: u32) -> &mut HostDisk {
-        &mut self.0[host as usize]
+    pub(crate) fn of(&mut self, host: HostId) -> &mut HostDisk {
+        &mut self.0[host]
     }
 
-    /// Returns the true time of the last write or sync of `host`, in nanoseconds.
-    pub(super) fn written_at(&self, host: u32) -> Option<u64> {
-        self.0[host as usize].written_at
+    /// Returns the true time of the last write or sync of `host`.
+    pub(super) fn written_at(&self, host: HostId) -> Option<SimTime> {
+        self.0[host].written_at
     }
 
     /// Returns whether `host` has crashed during the current poll, in a write or at a point.
-    pub(super) fn has_crashed(&self, env: &Environment, host: u32) -> bool {
-        env.host(host).has_crashed_at_point || self.0[host as usize].fuse == Fuse::Blown
+    pub(super) fn has_crashed(&self, env: &Environment, host: HostId) -> bool {
+        env.host(host).has_crashed_at_point || self.0[host].fuse == Fuse::Blown
     }
 
     /// Returns whether a real process would still be stuck in a disk operation: the disk is slow,
     /// or the process has crashed. The task's stream writes must wait meanwhile.
-    pub(super) fn holds_up(&self, env: &Environment, host: u32) -> bool {
-        self.has_crashed(env, host) || env.now < self.0[host as usize].blocks_until
+    pub(super) fn holds_up(&self, env: &Environment, host: HostId) -> bool {
+        self.has_crashed(env, host) || env.now < self.0[host].blocks_until
     }
 }
 
 /// The disk of one host.
 #[derive(Debug, Default)]
 pub(crate) struct HostDisk {
-    host: u32,
+    host: HostId,
     pub(crate) files: Files,
     /// The active faults of this disk, by fault number.
     faults: BTreeMap<usize, DiskFault>,
-    /// The true (simulator) time, in nanoseconds, at which the disk finishes all its operations.
-    idle_at: u64,
-    /// The true time, in nanoseconds, until which the disk blocks the thread of the process.
-    blocks_until: u64,
+    /// The true (simulator) time at which the disk finishes all its operations.
+    idle_at: SimTime,
+    /// The true time until which the disk blocks the thread of the process.
+    blocks_until: SimTime,
     /// The number of running `Disk::unblock` calls. Operations inside them do not block the thread.
     pub(crate) unblocked: u32,
     slow_syncs: SlowSyncs,
@@ -97,8 +98,8 @@ pub(crate) struct HostDisk {
     /// The number of syncs that will still succeed under [`DiskFault::FailingSyncs`].
     good_syncs: u32,
     pending_syncs: PendingSyncs,
-    /// The true time of the last write or sync, in nanoseconds.
-    written_at: Option<u64>,
+    /// The true time of the last write or sync.
+    written_at: Option<SimTime>,
     /// Whether a fault has failed an operation of the current process.
     pub(super) has_failed: bool,
 }
@@ -192,15 +193,15 @@ impl HostDisk {
     /// or inside `Disk::unblock` only delays the awaiting task.
     fn wait_for_operation(&mut self, env: &mut Environment) {
         let latencies = self.faults.values().filter_map(|fault| match fault {
-            DiskFault::Slow(time) => Some(nanos(*time)),
+            DiskFault::Slow(time) => Some(*time),
             _ => None,
         });
         let Some(latency) = latencies.max() else { return };
 
-        self.idle_at = self.idle_at.max(env.now).saturating_add(latency);
+        self.idle_at = self.idle_at.max(env.now) + latency;
         if self.unblocked == 0 {
             self.blocks_until = self.blocks_until.max(self.idle_at);
-            env.stall(self.host, self.idle_at - env.now);
+            env.stall(self.host, self.idle_at.since(env.now));
         }
     }
 
@@ -209,7 +210,7 @@ impl HostDisk {
         let now = env.now;
         let is_unblocked = self.unblocked > 0;
         let returns_at = if is_unblocked {
-            self.idle_at.max(now).saturating_add(self.slow_syncs.time_of_running_job())
+            self.idle_at.max(now) + self.slow_syncs.time_of_running_job()
         } else {
             self.blocks_until
         };
@@ -222,7 +223,7 @@ impl HostDisk {
 
     /// Saves the data of the syncs that block the process. Its code has already seen them succeed,
     /// and may have reported that to the story.
-    pub(super) fn save_blocking_syncs(&mut self, now: u64) {
+    pub(super) fn save_blocking_syncs(&mut self, now: SimTime) {
         if now < self.blocks_until {
             self.pending_syncs.finish();
         }
@@ -291,7 +292,7 @@ impl HostDisk {
     }
 
     /// Closes all files after the process has died. The kernel still completes its syncs.
-    pub(super) fn end_process(&mut self, now: u64) {
+    pub(super) fn end_process(&mut self, now: SimTime) {
         self.forget_process();
         self.pending_syncs.interrupt(now);
         self.files.close_all();
@@ -318,8 +319,8 @@ impl HostDisk {
     }
 
     fn forget_process(&mut self) {
-        self.idle_at = 0;
-        self.blocks_until = 0;
+        self.idle_at = SimTime::ZERO;
+        self.blocks_until = SimTime::ZERO;
         self.slow_syncs.forget_process();
         self.fuse = Fuse::None;
         self.has_failed = false;

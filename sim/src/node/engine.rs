@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use chinwag::__private::simulated;
 use chinwag::Runtime;
@@ -18,10 +19,12 @@ use super::state::State;
 use super::tasks::{Running, Unended, Wakeups};
 use super::waiting::{self, WaitingTask, owner};
 use crate::base::choices::Choices;
+use crate::base::host::HostId;
 use crate::base::panics::{self, message};
 use crate::base::pool::lock;
 use crate::base::system;
-use crate::checker::{Check, Violation};
+use crate::base::time::SimTime;
+use crate::checker::{Check, Oracle, Violation};
 
 /// The state that the engine shares with all simulated runtimes, sockets and timers.
 pub(crate) struct Inner {
@@ -44,7 +47,7 @@ impl Inner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EngineStep {
     /// A task of this host was polled.
-    Ran(u32),
+    Ran(HostId),
     /// Time advanced to the next event, and the event was handled.
     Happened,
     /// No task can run, and no event is due by the given time.
@@ -74,13 +77,13 @@ impl Engine {
     ///
     /// # Panics
     /// If there is no such host.
-    pub fn runtime(&self, host: u32) -> Arc<dyn Runtime> {
-        let process = self.inner.state().env.hosts[host as usize].process;
+    pub fn runtime(&self, host: HostId) -> Arc<dyn Runtime> {
+        let process = self.inner.state().env.hosts[host].process;
         Virtual::new(self.inner.clone(), host, process)
     }
 
     /// Returns the address of `host`, with port 0.
-    pub fn addr(&self, host: u32) -> std::net::SocketAddr {
+    pub fn addr(&self, host: HostId) -> std::net::SocketAddr {
         crate::network::addr(host, 0)
     }
 
@@ -97,7 +100,7 @@ impl Engine {
             if let Some(done) = self.poll_story(story.as_mut()) {
                 return done;
             }
-            if self.turn(u64::MAX) == EngineStep::Idle && !self.is_anybody_woken() {
+            if self.turn(SimTime::NEVER) == EngineStep::Idle && !self.is_anybody_woken() {
                 self.inner.wakeups.wait();
             }
         }
@@ -114,7 +117,7 @@ impl Engine {
     pub(crate) fn check_outside(&self) -> Check {
         match self.inner.wakeups.outside() {
             None => Ok(()),
-            Some(detail) => Err(Violation { oracle: "outside", detail: detail.into() }),
+            Some(detail) => Err(Violation { oracle: Oracle::Outside, detail: detail.into() }),
         }
     }
 
@@ -141,7 +144,7 @@ impl Engine {
             return None;
         }
 
-        state.scheduler.busy_for = 0;
+        state.scheduler.busy_for = Duration::ZERO;
         let now = state.env.now;
         drop(state);
 
@@ -189,11 +192,11 @@ impl Engine {
 
     /// Runs `work` as code of the living process on `host`: in its tokio runtime if it has one, and
     /// with the host and virtual time set for log lines. `None` means the test itself.
-    pub(crate) fn enter<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn enter<T>(&self, host: Option<HostId>, work: impl FnOnce() -> T) -> T {
         self.enter_for(Entry::Call, host, work)
     }
 
-    fn enter_for<T>(&self, entry: Entry, host: Option<u32>, work: impl FnOnce() -> T) -> T {
+    fn enter_for<T>(&self, entry: Entry, host: Option<HostId>, work: impl FnOnce() -> T) -> T {
         let runs_programs = self.inner.state().programs.are_used;
         let work_in_runtime = || match self.bridge.get() {
             Some(bridge) => lock(bridge).enter(host, entry, work),
@@ -218,16 +221,16 @@ impl Engine {
 
     /// Records the panic that chinwag has just caught in code of `host`. It ignores a panic after a
     /// crash, because a real process would not have run that far.
-    fn record_caught_panic(&self, host: Option<u32>) {
+    fn record_caught_panic(&self, host: Option<HostId>) {
         let mut state = self.inner.state();
-        let mut hosts = (0..).take(state.env.hosts.len());
+        let mut hosts = HostId::all(state.env.hosts.len());
         if !hosts.any(|host| state.has_crashed(host)) {
             state.diagnostics.caught_panic = panics::last().map(|panic| (host, panic));
         }
     }
 
     /// Runs `work` on `host` but outside of its tokio runtime, as for a process that has ended.
-    pub(crate) fn enter_dead<T>(&self, host: Option<u32>, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn enter_dead<T>(&self, host: Option<HostId>, work: impl FnOnce() -> T) -> T {
         system::enter(host, || self.inner.state().env.now_of(host));
         let moment = self.inner.state().moment(host);
         Scope::new(&self.inner, host).enter(|| moment.enter(work))
@@ -274,7 +277,7 @@ impl Engine {
     }
 
     /// Polls one woken task. If none can run, handles the next event that is due by `until`.
-    pub(crate) fn turn(&self, until: u64) -> EngineStep {
+    pub(crate) fn turn(&self, until: SimTime) -> EngineStep {
         let is_story_active = self.uses_tokio() && self.pump_story();
 
         let turn = match self.pick_task(until) {
@@ -291,7 +294,7 @@ impl Engine {
     }
 
     /// Returns the next task to poll. If tasks never stop running, a little time passes first.
-    fn pick_task(&self, until: u64) -> Option<Running> {
+    fn pick_task(&self, until: SimTime) -> Option<Running> {
         let state = &mut *self.inner.state();
         self.inner.wakeups.take(&mut state.scheduler.woken);
         if state.scheduler.is_busy() {
@@ -364,7 +367,7 @@ impl Engine {
     /// Drops the tokio runtime of `host`, if it has one. tokio drops its tasks in a
     /// nondeterministic order, which must not affect the run. The caller must therefore close their
     /// sockets first, and this function sorts the wake-ups that the drops cause.
-    pub(super) fn end_tokio(&self, host: Option<u32>) {
+    pub(super) fn end_tokio(&self, host: Option<HostId>) {
         if let Some(runtime) = self.bridge.get().and_then(|bridge| lock(bridge).remove(host)) {
             self.discard_dead(host, runtime);
             self.inner.wakeups.sort();
@@ -372,7 +375,7 @@ impl Engine {
     }
 
     /// Drops `tasks` of a process that has ended. Their destructors cannot use a disk.
-    fn discard_dead(&self, host: Option<u32>, tasks: impl Sized) {
+    fn discard_dead(&self, host: Option<HostId>, tasks: impl Sized) {
         self.inner.state().scheduler.is_discarding = true;
         self.enter_dead(host, || discard(tasks));
         self.inner.state().scheduler.is_discarding = false;
@@ -382,8 +385,8 @@ impl Engine {
 impl Drop for Engine {
     fn drop(&mut self) {
         self.end_tokio(None);
-        let hosts = u32::try_from(self.inner.state().env.hosts.len()).unwrap_or(u32::MAX);
-        for host in 0..hosts {
+        let hosts = self.inner.state().env.hosts.len();
+        for host in HostId::all(hosts) {
             self.kill(host, false);
         }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::task::Waker;
+use std::time::Duration;
 
 use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::Now;
@@ -16,7 +17,9 @@ use super::host::HostState;
 use super::triggers::Triggers;
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::HostClock;
+use crate::base::host::HostId;
 use crate::base::queue::Queue;
+use crate::base::time::SimTime;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::{RecordKind, Trace};
 use crate::checker::tally::Tally;
@@ -25,8 +28,8 @@ use crate::network::Network;
 
 /// The part of a simulation that all other parts use.
 pub(crate) struct Environment {
-    /// The *true time*: nanoseconds since the start, free of any host's clock error.
-    pub(crate) now: u64,
+    /// The *true time*: the time since the start, free of any host's clock error.
+    pub(crate) now: SimTime,
     pub(super) queue: Queue<HostEvent>,
     /// The steps that are due, queued until the cluster executes them.
     pub(super) steps: VecDeque<Step>,
@@ -75,7 +78,7 @@ pub(super) enum Hashed {
 impl Environment {
     pub(super) fn new(hosts: usize, seed: u64, choices: Box<dyn Choices>) -> Self {
         Self {
-            now: 0,
+            now: SimTime::ZERO,
             queue: Queue::default(),
             steps: VecDeque::new(),
             wakers: Vec::new(),
@@ -88,12 +91,12 @@ impl Environment {
         }
     }
 
-    pub(crate) fn host(&self, host: u32) -> &HostState {
-        &self.hosts[host as usize]
+    pub(crate) fn host(&self, host: HostId) -> &HostState {
+        &self.hosts[host]
     }
 
-    pub(crate) fn host_mut(&mut self, host: u32) -> &mut HostState {
-        &mut self.hosts[host as usize]
+    pub(crate) fn host_mut(&mut self, host: HostId) -> &mut HostState {
+        &mut self.hosts[host]
     }
 
     /// Returns a number for a timer or a connection, which no other one has.
@@ -105,11 +108,11 @@ impl Environment {
     // ---- time ----
 
     /// Returns the current reading of the clocks of `host`, or the true time for `None`.
-    pub(crate) fn now_of(&self, host: Option<u32>) -> Now {
+    pub(crate) fn now_of(&self, host: Option<HostId>) -> Now {
         self.clock_of(host).read(self.now)
     }
 
-    pub(super) fn clock_of(&self, host: Option<u32>) -> HostClock {
+    pub(super) fn clock_of(&self, host: Option<HostId>) -> HostClock {
         host.map_or(HostClock::right(), |host| self.host(host).clock)
     }
 
@@ -120,17 +123,17 @@ impl Environment {
         self.recorder.wall_max
     }
 
-    /// Schedules `step` for true time `at`, in nanoseconds, or for now if `at` is in the past.
-    pub(super) fn schedule(&mut self, at: u64, step: Step) {
+    /// Schedules `step` for true time `at`, or for now if `at` is in the past.
+    pub(super) fn schedule(&mut self, at: SimTime, step: Step) {
         self.queue.push(at.max(self.now), HostEvent::Step(step));
     }
 
     // ---- processes ----
 
-    /// Blocks the thread of the process on `host` for `time` nanoseconds after the current poll.
-    pub(super) fn stall(&mut self, host: u32, time: u64) {
+    /// Blocks the thread of the process on `host` for `time` after the current poll.
+    pub(super) fn stall(&mut self, host: HostId, time: Duration) {
         let now = self.now;
-        let until = now.saturating_add(time);
+        let until = now + time;
         self.queue.push(until, HostEvent::GoesOn);
 
         let host = self.host_mut(host);
@@ -142,11 +145,11 @@ impl Environment {
         host.pauses_begun += 1;
     }
 
-    /// Returns the length in nanoseconds of a stall of `host` that ends exactly now, or 0. Input
-    /// that its tasks see now may have arrived that long ago.
-    pub(super) fn stalled_for(&self, host: u32) -> u64 {
+    /// Returns the length of a stall of `host` that ends exactly now, or 0. Input that its tasks
+    /// see now may have arrived that long ago.
+    pub(super) fn stalled_for(&self, host: HostId) -> Duration {
         let host = self.host(host);
-        if host.stalled_until == self.now { self.now - host.stalled_since } else { 0 }
+        if host.stalled_until == self.now { self.now.since(host.stalled_since) } else { Duration::ZERO }
     }
 
     /// Returns whether some process has been asked to terminate, and has not ended. Background
@@ -157,7 +160,7 @@ impl Environment {
 
     /// Counts a `cue` of `host`. If that fires a trigger, returns it with the number of its fault,
     /// which the cluster takes up after the current poll.
-    pub(super) fn cue(&mut self, host: u32, cue: Cue) -> Option<(usize, Trigger)> {
+    pub(super) fn cue(&mut self, host: HostId, cue: Cue) -> Option<(usize, Trigger)> {
         let (number, trigger) = self.triggers.count(self.now, host, cue)?;
         self.steps.push_back(Step::Fire(number));
         Some((number, trigger))
@@ -165,16 +168,17 @@ impl Environment {
 
     // ---- randomness ----
 
-    /// Draws the next random choice for the purpose `site` and the pair `who`, `whom`. Each such
+    /// Draws the next random choice for the purpose `site` and the pair `host`, `whom`. Each such
     /// triple has its own sequence of choices.
-    pub(crate) fn choose(&mut self, site: Site, who: u32, whom: u32, odds: Odds) -> u32 {
+    pub(crate) fn choose(&mut self, site: Site, host: HostId, whom: u32, odds: Odds) -> u32 {
+        let who = host.get();
         let asked = self.random.asked.entry((site, who, whom)).or_default();
         *asked += 1;
         self.random.choices.choose(Key { site, who, whom, nth: *asked }, odds)
     }
 
     /// Returns a new random seed for the current process of `host`. Each call gives another one.
-    pub(super) fn seed_of(&mut self, host: u32) -> u64 {
+    pub(super) fn seed_of(&mut self, host: HostId) -> u64 {
         let state = self.host_mut(host);
         state.seeds_taken += 1;
 
@@ -188,20 +192,20 @@ impl Environment {
     /// Writes a record of `host` into the trace, if one is kept.
     pub(super) fn record(
         &mut self,
-        host: impl Into<Option<u32>>,
+        host: impl Into<Option<HostId>>,
         what: impl FnOnce() -> RecordKind,
     ) {
         self.recorder.trace.record(self.now, host, what);
     }
 
-    pub(super) fn record_clock(&mut self, host: u32) {
+    pub(super) fn record_clock(&mut self, host: HostId) {
         let clock = self.host(host).clock;
         let now = self.now;
         self.record(host, || RecordKind::clock(&clock, now));
     }
 
     /// Adds an act of `host` to the trace hash. `detail` tells it from other acts of its kind.
-    pub(super) fn hash(&mut self, act: Hashed, host: u32, detail: u64) {
+    pub(super) fn hash(&mut self, act: Hashed, host: HostId, detail: u64) {
         self.recorder.hash.add(self.now, (act as u64) << 32 | u64::from(host), detail);
     }
 
@@ -217,7 +221,7 @@ impl Environment {
     /// port. Fails if the IP address is not the host's, or the port is taken.
     pub(super) fn bind(
         &mut self,
-        host: u32,
+        host: HostId,
         wanted: SocketAddr,
         is_taken: impl Fn(Port) -> bool,
     ) -> io::Result<SocketAddr> {
@@ -243,7 +247,7 @@ impl Environment {
     }
 
     /// Returns the host that address `to` leads to from `host`. Loopback leads to `host` itself.
-    pub(super) fn host_at(&self, host: u32, to: SocketAddr) -> Option<u32> {
+    pub(super) fn host_at(&self, host: HostId, to: SocketAddr) -> Option<HostId> {
         if to.ip().is_loopback() || to.ip().is_unspecified() {
             return Some(host);
         }
@@ -252,7 +256,7 @@ impl Environment {
 
     /// Returns the source address of packets that a socket bound at `bound` on `host` sends to
     /// `to`.
-    pub(super) fn source(&mut self, host: u32, bound: SocketAddr, to: SocketAddr) -> SocketAddr {
+    pub(super) fn source(&mut self, host: HostId, bound: SocketAddr, to: SocketAddr) -> SocketAddr {
         if to.ip().is_loopback() {
             return SocketAddr::new(Ipv4Addr::LOCALHOST.into(), bound.port());
         }

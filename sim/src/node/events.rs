@@ -1,6 +1,7 @@
 //! The entries of the simulator's event queue.
 
 use super::udp::Datagram;
+use crate::base::host::HostId;
 
 /// An event in the simulator's queue, handled when its time comes.
 #[derive(Debug)]
@@ -13,7 +14,7 @@ pub(crate) enum HostEvent {
     },
     Timer(u64),
     /// The timers of this host wake their tasks spuriously, before their deadlines.
-    Spurious(u32),
+    Spurious(HostId),
     /// A slow reader may read from its end of the connection again.
     Readable {
         conn: u64,
@@ -29,7 +30,7 @@ pub(crate) enum HostEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// The process of this host starts.
-    Start(u32),
+    Start(HostId),
     /// The fault with this number begins.
     Begin(usize),
     /// The flapping network cut with this fault number toggles.
@@ -41,7 +42,7 @@ pub(crate) enum Step {
     /// The fault with this number ends.
     End(usize),
     /// The supervisor restarts or kills the process of this host, if that is still due.
-    Supervise(u32),
+    Supervise(HostId),
 }
 
 impl Step {
@@ -60,4 +61,4 @@ impl Step {
 }
 
 /// A host's index and a port number on that host.
-pub(crate) type Port = (u32, u16);
+pub(crate) type Port = (HostId, u16);

@@ -1,15 +1,18 @@
 //! [`EngineHandle`]: the access of a workload's tasks to their simulated hosts.
 
+use std::time::Duration;
 use std::sync::Arc;
 
 use chinwag::Runtime as _;
 use chinwag::runtime::BoxFuture;
 
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use super::engine::{Engine, Inner};
 use super::runtime::Virtual;
 use crate::base::choices::{Odds, Site};
 
-/// A handle of an [`Engine`] that tasks can hold. Times are nanoseconds of virtual time.
+/// A handle of an [`Engine`] that tasks can hold.
 #[derive(Clone)]
 pub struct EngineHandle(Arc<Inner>);
 
@@ -20,32 +23,32 @@ impl EngineHandle {
     }
 
     /// Returns the true time.
-    pub fn now(&self) -> u64 {
+    pub fn now(&self) -> SimTime {
         self.0.state().env.now
     }
 
     /// Makes a random choice for `host`. `site` and `what` select the random sequence.
-    pub fn choose(&self, site: Site, host: u32, what: u32, odds: Odds) -> u32 {
+    pub fn choose(&self, site: Site, host: HostId, what: u32, odds: Odds) -> u32 {
         self.0.state().env.choose(site, host, what, odds)
     }
 
     /// Blocks the process of `host` for `time`, as if its running task had slept on its thread.
-    pub fn stall(&self, host: u32, time: u64) {
+    pub fn stall(&self, host: HostId, time: Duration) {
         self.0.state().env.stall(host, time);
     }
 
     /// Returns how long the process of `host` was stalled until just now.
-    pub fn stalled_for(&self, host: u32) -> u64 {
+    pub fn stalled_for(&self, host: HostId) -> Duration {
         self.0.state().env.stalled_for(host)
     }
 
     /// Returns the number of pauses that have begun on `host`.
-    pub fn pauses_begun(&self, host: u32) -> u32 {
+    pub fn pauses_begun(&self, host: HostId) -> u32 {
         self.0.state().host_state(host).pauses_begun
     }
 
     /// Spawns `task` in the process of `host`, outside of its node.
-    pub fn spawn(&self, host: u32, task: BoxFuture<()>) {
+    pub fn spawn(&self, host: HostId, task: BoxFuture<()>) {
         let process = self.0.state().host_state(host).process;
         Virtual::new(self.0.clone(), host, process).spawn(task);
     }

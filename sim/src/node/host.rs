@@ -2,6 +2,8 @@
 
 use super::signals::Signals;
 use crate::base::clock::HostClock;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::fault::conditions::Conditions;
 
 /// The first ephemeral port, used when a socket binds port 0 (IANA's dynamic range).
@@ -16,10 +18,10 @@ pub(crate) struct HostState {
     /// The number of the last process that has called `Process::ready`.
     pub(crate) last_ready_process: Option<u32>,
     /// The true time at which the first process has called it.
-    pub(crate) first_ready_at: Option<u64>,
+    pub(crate) first_ready_at: Option<SimTime>,
     pub(super) signals: Signals,
     /// The original host in whose place this spare one runs.
-    pub(crate) replaces: Option<u32>,
+    pub(crate) replaces: Option<HostId>,
     pub(crate) is_up: bool,
     pub(crate) is_off: bool,
     /// Whether a test uses the host's runtime, so that tasks and sockets may not be the node's.
@@ -29,10 +31,10 @@ pub(crate) struct HostState {
     pub(crate) conditions: Conditions,
     /// The number of pauses, suspensions and stalls that have begun on this host.
     pub(crate) pauses_begun: u32,
-    /// The true time, in nanoseconds, until which a handler or a slow disk blocks the process.
-    pub(crate) stalled_until: u64,
-    /// The true time, in nanoseconds, at which the latest uninterrupted stall began.
-    pub(crate) stalled_since: u64,
+    /// The true time until which a handler or a slow disk blocks the process.
+    pub(crate) stalled_until: SimTime,
+    /// The true time at which the latest uninterrupted stall began.
+    pub(crate) stalled_since: SimTime,
     /// Whether a send or a point has fired a trigger in the current poll. Later sends wait for its
     /// fault.
     pub(super) is_send_interrupted: bool,
@@ -60,7 +62,7 @@ impl HostState {
     }
 
     /// Returns whether the host's tasks can run at true time `now`: it is not paused or stalled.
-    pub(super) const fn runs_at(&self, now: u64) -> bool {
+    pub(super) fn runs_at(&self, now: SimTime) -> bool {
         !self.conditions.is_paused() && self.stalled_until <= now
     }
 
@@ -81,6 +83,6 @@ impl HostState {
         self.can_crash = false;
         self.has_crashed_at_point = false;
         self.errors_since_crash = 0;
-        self.stalled_until = 0;
+        self.stalled_until = SimTime::ZERO;
     }
 }

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::environment::Environment;
+use crate::base::host::HostId;
 use crate::fault::Answers;
 
 /// Returns the name of `host`, such as `node3`.
-pub(super) fn host_name(host: u32) -> String {
+pub(super) fn host_name(host: HostId) -> String {
     format!("node{host}")
 }
 
@@ -15,7 +16,7 @@ pub(super) fn host_name(host: u32) -> String {
 pub(crate) struct Names {
     addresses: BTreeMap<String, IpAddr>,
     /// The hosts behind each name that the test has defined.
-    aliases: BTreeMap<String, Vec<u32>>,
+    aliases: BTreeMap<String, Vec<HostId>>,
     /// For each host, the names that it has looked up, each as `host:port`.
     looked_up: Vec<BTreeSet<String>>,
 }
@@ -27,18 +28,18 @@ impl Names {
     }
 
     /// Makes `name` resolve to the present address of `host`.
-    pub(super) fn set(&mut self, env: &Environment, name: &str, host: u32) {
+    pub(super) fn set(&mut self, env: &Environment, name: &str, host: HostId) {
         let ip = env.network.addresses.home(host, 0).ip();
         self.addresses.insert(name.to_owned(), ip);
     }
 
     /// Makes `name` resolve to the addresses of `hosts`.
-    pub(crate) fn set_alias(&mut self, name: &str, hosts: Vec<u32>) {
+    pub(crate) fn set_alias(&mut self, name: &str, hosts: Vec<HostId>) {
         self.aliases.insert(name.to_owned(), hosts);
     }
 
     /// Makes all names of the host `from` resolve to the host `to`.
-    pub(super) fn move_all(&mut self, from: u32, to: u32) {
+    pub(super) fn move_all(&mut self, from: HostId, to: HostId) {
         self.aliases.entry(host_name(from)).or_insert_with(|| vec![from]);
 
         for hosts in self.aliases.values_mut().filter(|hosts| hosts.contains(&from)) {
@@ -49,8 +50,8 @@ impl Names {
         }
     }
 
-    pub(super) fn looked_up_by(&self, host: u32) -> Vec<String> {
-        self.looked_up[host as usize].iter().cloned().collect()
+    pub(super) fn looked_up_by(&self, host: HostId) -> Vec<String> {
+        self.looked_up[host].iter().cloned().collect()
     }
 
     /// Describes the names that hosts have looked up and that do not exist, if there are any.
@@ -76,11 +77,11 @@ impl Names {
     pub(super) fn begin_lookup(
         &mut self,
         env: &mut Environment,
-        host: u32,
+        host: HostId,
         name: &str,
     ) -> (bool, Option<Answers>) {
-        self.looked_up[host as usize].insert(name.to_owned());
-        env.network.look_up(&mut env.hosts[host as usize].conditions)
+        self.looked_up[host].insert(name.to_owned());
+        env.network.look_up(&mut env.hosts[host].conditions)
     }
 
     /// Resolves `name` (`host:port`) as `host` sees it, altered by the fault `answers`. Returns
@@ -88,7 +89,7 @@ impl Names {
     pub(super) fn resolve(
         &self,
         env: &Environment,
-        host: u32,
+        host: HostId,
         name: &str,
         answers: Option<Answers>,
     ) -> Option<Vec<SocketAddr>> {

@@ -11,6 +11,7 @@ use super::engine::Inner;
 use super::runtime::stall;
 use super::stalls::Place;
 use crate::base::exits;
+use crate::base::host::HostId;
 
 thread_local! {
     static CURRENT: RefCell<Option<Scope>> = const { RefCell::new(None) };
@@ -21,11 +22,11 @@ thread_local! {
 pub(super) struct Scope {
     world: Weak<Inner>,
     /// The host, or `None` for the story.
-    host: Option<u32>,
+    host: Option<HostId>,
 }
 
 impl Scope {
-    pub(super) fn new(world: &Arc<Inner>, host: Option<u32>) -> Self {
+    pub(super) fn new(world: &Arc<Inner>, host: Option<HostId>) -> Self {
         install_observer(&CurrentWorld);
         Self { world: Arc::downgrade(world), host }
     }
@@ -98,7 +99,7 @@ impl Observer for CurrentWorld {
     }
 }
 
-fn current() -> Option<(Arc<Inner>, Option<u32>)> {
+fn current() -> Option<(Arc<Inner>, Option<HostId>)> {
     let Scope { world, host } = Scope::current()?;
     Some((world.upgrade()?, host))
 }

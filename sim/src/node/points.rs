@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chinwag::protocol::rng::mix;
 
 use super::environment::Environment;
+use crate::base::host::HostId;
 use crate::base::trace::digest;
 use crate::fault::{AtPoint, Cue};
 
@@ -34,7 +35,12 @@ impl Points {
     }
 
     /// Counts that `host` reaches the point `name`. `None` is the story, which gets no fault.
-    pub(super) fn reach(&mut self, env: &mut Environment, host: Option<u32>, name: &'static str) {
+    pub(super) fn reach(
+        &mut self,
+        env: &mut Environment,
+        host: Option<HostId>,
+        name: &'static str,
+    ) {
         *self.reached.entry(name).or_default() += 1;
         if let Some(host) = host {
             self.cue(env, host, name);
@@ -42,7 +48,7 @@ impl Points {
     }
 
     /// Fires the trigger that waits for a point of `host`, if it selects this one.
-    fn cue(&mut self, env: &mut Environment, host: u32, name: &'static str) {
+    fn cue(&mut self, env: &mut Environment, host: HostId, name: &'static str) {
         let count = self.reached_in_chaos.entry(name).or_default();
         *count += 1;
         let count = *count;

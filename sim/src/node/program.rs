@@ -10,6 +10,7 @@ use chinwag::runtime::{BoxFuture, Runtime, Timer};
 use super::engine::Inner;
 use super::names::host_name;
 use super::runtime::{Virtual, VirtualTimer};
+use crate::base::host::HostId;
 use crate::fault::Concern;
 
 /// The time that the start of a node takes. Without it, an immediate restart would repeat its
@@ -19,7 +20,7 @@ const START_TAKES: Duration = Duration::from_millis(1);
 /// The process that runs on `host`.
 pub(super) struct ProgramProcess {
     pub(super) world: Arc<Inner>,
-    pub(super) host: u32,
+    pub(super) host: HostId,
 }
 
 impl Process for ProgramProcess {

@@ -21,6 +21,7 @@ use super::events::Port;
 use super::stalls::Place;
 use super::state::State;
 use super::tasks::Origin;
+use crate::base::host::HostId;
 use crate::base::trace::Topic;
 use crate::fault::Answers;
 
@@ -32,12 +33,12 @@ const LOOKUP_FAILS_AFTER: Duration = Duration::from_secs(2);
 /// the time, but runs no task and opens no socket.
 pub(crate) struct Virtual {
     world: Arc<Inner>,
-    host: u32,
+    host: HostId,
     process: u32,
 }
 
 impl Virtual {
-    pub(crate) fn new(world: Arc<Inner>, host: u32, process: u32) -> Arc<Self> {
+    pub(crate) fn new(world: Arc<Inner>, host: HostId, process: u32) -> Arc<Self> {
         Arc::new(Self { world, host, process })
     }
 
@@ -105,7 +106,7 @@ impl Virtual {
     /// has ended.
     fn in_process<T: Send + 'static>(
         &self,
-        act: impl FnOnce(&mut State, u32) -> io::Result<T> + Send + 'static,
+        act: impl FnOnce(&mut State, HostId) -> io::Result<T> + Send + 'static,
     ) -> BoxFuture<io::Result<T>> {
         let world = self.world.clone();
         let host = self.host;
@@ -120,12 +121,12 @@ impl Virtual {
     }
 }
 
-fn is_there(state: &State, host: u32, process: u32) -> bool {
+fn is_there(state: &State, host: HostId, process: u32) -> bool {
     state.env.host(host).runs_process(process)
 }
 
 /// Returns the stall of a task of `host` at `place`, if it draws one.
-pub(super) fn stall(world: &Arc<Inner>, host: u32, place: Place) -> Option<Stall> {
+pub(super) fn stall(world: &Arc<Inner>, host: HostId, place: Place) -> Option<Stall> {
     let time = {
         let state = &mut *world.state();
         state.stalls.draw(&mut state.env, host, place)?
@@ -226,7 +227,7 @@ impl Runtime for Virtual {
 }
 
 /// Resolves `name` on `host`, after the time that the look-up takes.
-async fn look_up(world: Arc<Inner>, host: u32, name: String) -> io::Result<Vec<SocketAddr>> {
+async fn look_up(world: Arc<Inner>, host: HostId, name: String) -> io::Result<Vec<SocketAddr>> {
     if let Ok(addr) = name.parse() {
         return Ok(vec![addr]);
     }
@@ -262,7 +263,7 @@ pub(crate) struct VirtualTimer {
 }
 
 impl VirtualTimer {
-    pub(crate) fn new(world: &Arc<Inner>, host: Option<u32>) -> Self {
+    pub(crate) fn new(world: &Arc<Inner>, host: Option<HostId>) -> Self {
         let State { env, timers, .. } = &mut *world.state();
         Self { world: world.clone(), id: timers.add(env, host) }
     }
@@ -305,7 +306,7 @@ impl Drop for VirtualTimer {
 
 struct VirtualUdp {
     world: Arc<Inner>,
-    host: u32,
+    host: HostId,
     process: u32,
     bound: SocketAddr,
 }
@@ -361,7 +362,7 @@ impl Drop for VirtualUdp {
 
 pub(crate) struct VirtualListener {
     world: Arc<Inner>,
-    host: u32,
+    host: HostId,
     process: u32,
     bound: SocketAddr,
 }

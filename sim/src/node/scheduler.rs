@@ -1,6 +1,7 @@
 //! [`Scheduler`]: chooses the task that runs next, and notices when tasks keep time from passing.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::runtime::BoxFuture;
 
@@ -8,6 +9,7 @@ use super::environment::Environment;
 use super::tasks::{PICKED_FROM_MAX, Running, Tasks, Wakeups, Woken};
 use super::yields::StoryYields;
 use crate::base::choices::{Odds, Site};
+use crate::base::host::HostId;
 
 /// The number of polls at one instant after which each further poll takes a microsecond. This lets
 /// time pass for a task that busy-waits on the clock.
@@ -24,15 +26,15 @@ pub(crate) struct Scheduler {
     pub(super) woken: Woken,
     /// The tasks of dead processes, with their hosts. They are dropped once the state's lock is
     /// released.
-    pub(super) trash: Vec<(u32, BoxFuture<()>)>,
+    pub(super) trash: Vec<(HostId, BoxFuture<()>)>,
     /// Whether a task of a dead process is being dropped. Its disk accesses fail meanwhile.
     pub(super) is_discarding: bool,
     /// The number of polls since the last event.
     pub(crate) polls_at_once: u32,
     /// The host whose task was polled last, or `None` for a tokio task of the test.
-    pub(crate) polled_last: Option<u32>,
-    /// The nanoseconds by which `State::creep` has advanced time since no task was ready.
-    pub(super) busy_for: u64,
+    pub(crate) polled_last: Option<HostId>,
+    /// The time by which `State::creep` has advanced time since no task was ready.
+    pub(super) busy_for: Duration,
     pub(crate) story_yields: StoryYields,
     pub(super) uses_tokio: bool,
     pub(crate) preempts_tasks: bool,
@@ -47,7 +49,7 @@ impl Scheduler {
             is_discarding: false,
             polls_at_once: 0,
             polled_last: None,
-            busy_for: 0,
+            busy_for: Duration::ZERO,
             story_yields: StoryYields::default(),
             uses_tokio: false,
             preempts_tasks: false,
@@ -75,11 +77,11 @@ impl Scheduler {
 
     /// Draws the number of the tokio operation at which the next polled task of `host` yields, or 0
     /// for no preemption. `None` means the test itself. These draws do not affect those of `pick`.
-    pub(super) fn draw_preemption(&self, env: &mut Environment, host: Option<u32>) -> u32 {
+    pub(super) fn draw_preemption(&self, env: &mut Environment, host: Option<HostId>) -> u32 {
         if !self.preempts_tasks {
             return 0;
         }
-        env.choose(Site::Schedule, host.unwrap_or(u32::MAX), 1, PREEMPTION_ODDS)
+        env.choose(Site::Schedule, host.unwrap_or(HostId::NOWHERE), 1, PREEMPTION_ODDS)
     }
 
     /// Returns whether tasks were polled so often at one instant that time must be advanced.
@@ -88,14 +90,14 @@ impl Scheduler {
     }
 
     /// Moves all tasks of `host` to the trash.
-    pub(super) fn kill(&mut self, host: u32) {
+    pub(super) fn kill(&mut self, host: HostId) {
         let killed = self.tasks.kill(host);
         self.trash.extend(killed.into_iter().map(|task| (host, task)));
     }
 }
 
 /// Draws the place of the next task in the queue of `host`, in which `waiting` tasks are.
-fn draw_place(env: &mut Environment, host: u32, waiting: usize) -> usize {
+fn draw_place(env: &mut Environment, host: HostId, waiting: usize) -> usize {
     let most = u32::try_from(waiting.min(PICKED_FROM_MAX) - 1).unwrap_or(0);
     if most == 0 {
         return 0;

@@ -1,28 +1,32 @@
 //! Recognises a task that *spins*: it is always ready, and never waits. Times are nanoseconds of
 //! true time, of which each poll takes a microsecond while the world is busy.
 
+use std::time::Duration;
+
+use crate::base::time::SimTime;
+
 /// The time for which a task must run without a wait.
-pub(super) const SPINS_AFTER: u64 = 1_000_000_000;
+pub(super) const SPINS_AFTER: Duration = Duration::from_secs(1);
 /// The longest time between two polls that is no wait. It is below the shortest timer of tokio.
-const GAP_MAX: u64 = 500_000;
+const GAP_MAX: Duration = Duration::from_micros(500);
 
 /// The times at which a task was polled.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Polls {
-    pub(super) last_at: u64,
+    pub(super) last_at: SimTime,
     /// The first poll after the task's last wait.
-    resumed_at: u64,
+    resumed_at: SimTime,
 }
 
 impl Polls {
-    pub(super) const fn record(&mut self, now: u64) {
-        if now - self.last_at > GAP_MAX {
+    pub(super) fn record(&mut self, now: SimTime) {
+        if now.since(self.last_at) > GAP_MAX {
             self.resumed_at = now;
         }
         self.last_at = now;
     }
 
-    pub(super) const fn spins(self, now: u64) -> bool {
-        now - self.last_at <= GAP_MAX && now - self.resumed_at >= SPINS_AFTER
+    pub(super) fn spins(self, now: SimTime) -> bool {
+        now.since(self.last_at) <= GAP_MAX && now.since(self.resumed_at) >= SPINS_AFTER
     }
 }

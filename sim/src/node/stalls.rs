@@ -10,7 +10,8 @@ use chinwag::protocol::time::Instant;
 use super::environment::Environment;
 use super::timers::Timers;
 use crate::base::choices::{Odds, Site};
-use crate::base::clock::nanos;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::base::trace::short_digest;
 
 /// Every second task stalls, for one of the eight times 1, 2, 4, … 128 ms.
@@ -22,7 +23,7 @@ const SHUTDOWN_STALL_ODDS: Odds = Odds { most: 4, ..STALL_ODDS };
 const SHUTDOWN_STALLS_MAX: Duration = Duration::from_millis(100);
 /// The time from the beginning of a stall to the next one at its place, as a multiple of the stall.
 /// Meanwhile other tasks can overtake the stalled one, and a hot loop makes progress.
-const SPACING: u64 = 4;
+const SPACING: u32 = 4;
 
 /// A place in a program at which a task can stall.
 #[derive(Clone, Copy)]
@@ -91,8 +92,8 @@ struct HostStalls {
 #[derive(Debug)]
 struct LatestStall {
     timer: u64,
-    /// The true time, in nanoseconds, before which no other task stalls there.
-    next_at: u64,
+    /// The true time before which no other task stalls there.
+    next_at: SimTime,
 }
 
 impl Stalls {
@@ -102,12 +103,12 @@ impl Stalls {
     }
 
     /// Returns whether a fault stalls tasks of `host`.
-    pub(super) fn are_on(&self, host: u32) -> bool {
-        !self.of_hosts[host as usize].faults.is_empty()
+    pub(super) fn are_on(&self, host: HostId) -> bool {
+        !self.of_hosts[host].faults.is_empty()
     }
 
-    pub(super) fn begin_fault(&mut self, host: u32, number: usize) {
-        self.of_hosts[host as usize].faults.insert(number);
+    pub(super) fn begin_fault(&mut self, host: HostId, number: usize) {
+        self.of_hosts[host].faults.insert(number);
     }
 
     /// Ends fault `number`. If it is the last one that stalls tasks of `host`, they go on.
@@ -115,10 +116,10 @@ impl Stalls {
         &mut self,
         env: &mut Environment,
         timers: &mut Timers,
-        host: u32,
+        host: HostId,
         number: usize,
     ) {
-        let stalls = &mut self.of_hosts[host as usize];
+        let stalls = &mut self.of_hosts[host];
         stalls.faults.remove(&number);
         if !stalls.faults.is_empty() {
             return;
@@ -138,7 +139,7 @@ impl Stalls {
     pub(super) fn draw(
         &mut self,
         env: &mut Environment,
-        host: u32,
+        host: HostId,
         place: Place,
     ) -> Option<Duration> {
         if !self.may_stall(env, host, place) {
@@ -156,31 +157,31 @@ impl Stalls {
         Some(time)
     }
 
-    fn may_stall(&self, env: &Environment, host: u32, place: Place) -> bool {
+    fn may_stall(&self, env: &Environment, host: HostId, place: Place) -> bool {
         if !self.are_on(host) {
             return false;
         }
 
-        let latest = self.of_hosts[host as usize].latest.get(&place.key());
+        let latest = self.of_hosts[host].latest.get(&place.key());
         latest.is_none_or(|stall| env.now >= stall.next_at)
     }
 
     /// Records a stall of this `time` that begins `now`, and returns the deadline for its `timer`.
     pub(super) fn begin(
         &mut self,
-        now: u64,
-        host: u32,
+        now: SimTime,
+        host: HostId,
         place: Place,
         time: Duration,
         timer: u64,
     ) -> Instant {
-        let next_at = now + SPACING * nanos(time);
-        self.of_hosts[host as usize].latest.insert(place.key(), LatestStall { timer, next_at });
-        Instant::ZERO + Duration::from_nanos(now) + time
+        let next_at = now + SPACING * time;
+        self.of_hosts[host].latest.insert(place.key(), LatestStall { timer, next_at });
+        Instant::ZERO + now.elapsed() + time
     }
 }
 
-fn draw_time(env: &mut Environment, host: u32, place: Place, odds: Odds) -> Option<Duration> {
+fn draw_time(env: &mut Environment, host: HostId, place: Place, odds: Odds) -> Option<Duration> {
     let doublings = env.choose(Site::Schedule, host, place.sequence(), odds).checked_sub(1)?;
     Some(Duration::from_millis(1 << doublings))
 }

@@ -25,6 +25,8 @@ use super::tcp::TcpSockets;
 use super::timers::Timers;
 use super::udp::UdpSockets;
 use crate::base::choices::Choices;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::base::trace::Topic;
 use crate::checker::views::Word;
 use crate::fault::{Addresses, Fault};
@@ -85,26 +87,30 @@ impl State {
         }
     }
 
-    pub(crate) fn host_state(&mut self, host: u32) -> &mut HostState {
+    pub(crate) fn host_state(&mut self, host: HostId) -> &mut HostState {
         self.env.host_mut(host)
     }
 
     /// Returns the current seed, host and time for log lines. `None` means the test itself.
-    pub(super) const fn moment(&self, host: Option<u32>) -> Moment {
-        Moment { seed: self.env.random.seed, host, time: Duration::from_nanos(self.env.now) }
+    pub(super) fn moment(&self, host: Option<HostId>) -> Moment {
+        Moment {
+            seed: self.env.random.seed,
+            host: host.map(HostId::get),
+            time: self.env.now.elapsed(),
+        }
     }
 
     // ---- events ----
 
     /// Advances time to the next queued event and handles it. Returns `false` if no event is due by
     /// `until`.
-    pub(super) fn happen(&mut self, until: u64) -> bool {
+    pub(super) fn happen(&mut self, until: SimTime) -> bool {
         let env = &mut self.env;
         let Some((at, event)) = env.queue.pop(until) else { return false };
         env.now = at.max(env.now);
         env.recorder.tally.events += 1;
         self.scheduler.polls_at_once = 0;
-        self.scheduler.busy_for = 0;
+        self.scheduler.busy_for = Duration::ZERO;
 
         match event {
             HostEvent::Datagram(datagram) => self.udp.deliver(env, *datagram),
@@ -121,10 +127,10 @@ impl State {
 
     /// Advances time by a microsecond, but not past `until`, although tasks are ready to run.
     /// Handles the events that become due.
-    pub(super) fn creep(&mut self, until: u64) {
-        let to = (self.env.now + 1_000).min(until);
+    pub(super) fn creep(&mut self, until: SimTime) {
+        let to = (self.env.now + Duration::from_micros(1)).min(until);
         let polls_at_once = self.scheduler.polls_at_once;
-        let busy_for = self.scheduler.busy_for + to.saturating_sub(self.env.now);
+        let busy_for = self.scheduler.busy_for + to.since(self.env.now);
 
         while self.happen(to) {}
         self.env.now = to.max(self.env.now);
@@ -143,7 +149,7 @@ impl State {
         env.network.begin(number, fault);
         self.tcp.update_bandwidths(env);
 
-        let Some(host) = fault.node() else { return };
+        let Some(host) = fault.host() else { return };
         let now = env.now;
         let HostState { conditions, clock, .. } = env.host_mut(host);
         if conditions.begin(fault, clock, now) {
@@ -165,7 +171,7 @@ impl State {
         env.network.end(number);
         self.tcp.update_bandwidths(env);
 
-        let Some(host) = fault.node() else { return };
+        let Some(host) = fault.host() else { return };
         let now = env.now;
         let HostState { conditions, clock, .. } = env.host_mut(host);
         if conditions.end(fault, clock, now) {
@@ -186,17 +192,17 @@ impl State {
     // ---- processes ----
 
     /// Returns whether `host` has crashed during the current poll, in a write or at a point.
-    pub(super) fn has_crashed(&self, host: u32) -> bool {
+    pub(super) fn has_crashed(&self, host: HostId) -> bool {
         self.disks.has_crashed(&self.env, host)
     }
 
     /// Returns whether the running code is of a process that has died, and would not really run.
-    fn runs_dead_code(&self, host: Option<u32>) -> bool {
+    fn runs_dead_code(&self, host: Option<HostId>) -> bool {
         self.scheduler.is_discarding || host.is_some_and(|host| self.has_crashed(host))
     }
 
     /// Returns whether a real process would still be stuck in a disk operation.
-    pub(crate) fn is_in_disk(&self, host: u32) -> bool {
+    pub(crate) fn is_in_disk(&self, host: HostId) -> bool {
         self.disks.holds_up(&self.env, host)
     }
 
@@ -204,7 +210,7 @@ impl State {
     /// faults and latency. Fails if that process has crashed.
     pub(crate) fn access_disk<T>(
         &mut self,
-        host: u32,
+        host: HostId,
         process: u32,
         access: Access,
         act: impl FnOnce(&mut Files) -> io::Result<T>,
@@ -217,7 +223,7 @@ impl State {
     }
 
     /// Lets `timer` expire once process number `process` of `host` is asked to terminate.
-    pub(crate) fn expire_at_termination(&mut self, host: u32, process: u32, timer: u64) {
+    pub(crate) fn expire_at_termination(&mut self, host: HostId, process: u32, timer: u64) {
         let state = self.env.host_mut(host);
         if state.process != process {
             return;
@@ -230,7 +236,7 @@ impl State {
         }
     }
 
-    pub(super) fn ask_to_terminate(&mut self, host: u32) {
+    pub(super) fn ask_to_terminate(&mut self, host: HostId) {
         if !self.env.is_any_terminating() {
             self.stalls.begin_shutdown();
         }
@@ -243,7 +249,7 @@ impl State {
     /// Ends the process of `host`, with its tasks and sockets. With `sends_reset`, the host closes
     /// its connections. Otherwise it loses power, and peers only notice when they send after it is
     /// up again.
-    pub(super) fn kill(&mut self, host: u32, sends_reset: bool) {
+    pub(super) fn kill(&mut self, host: HostId, sends_reset: bool) {
         let has_power = sends_reset;
         self.env.host_mut(host).end_process(has_power);
         self.scheduler.kill(host);
@@ -269,7 +275,7 @@ impl State {
     // ---- the acts of programs ----
 
     /// Records that `host` reaches the point `name`. `None` is the story, which gets no fault.
-    pub(super) fn reach_point(&mut self, host: Option<u32>, name: &'static str) {
+    pub(super) fn reach_point(&mut self, host: Option<HostId>, name: &'static str) {
         if self.runs_dead_code(host) {
             return;
         }
@@ -280,7 +286,7 @@ impl State {
     /// Logs what `host` does, as a `phrase` such as `reaches "paid"`. `None` means the story.
     pub(super) fn log_activity(
         &mut self,
-        host: Option<u32>,
+        host: Option<HostId>,
         topic: Topic,
         phrase: fmt::Arguments<'_>,
     ) {
@@ -290,7 +296,7 @@ impl State {
     }
 
     /// Logs a failed call of `host`, whose `phrase` names nodes by their ids.
-    pub(super) fn log_failed_call(&mut self, host: Option<u32>, phrase: fmt::Arguments<'_>) {
+    pub(super) fn log_failed_call(&mut self, host: Option<HostId>, phrase: fmt::Arguments<'_>) {
         if self.env.recorder.trace.is_on() {
             let phrase = self.diagnostics.activity.with_hosts(&phrase.to_string());
             self.log_activity(host, Topic::FailedCall, format_args!("{phrase}"));

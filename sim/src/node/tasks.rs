@@ -15,8 +15,10 @@ use chinwag::runtime::BoxFuture;
 
 use super::spin::Polls;
 use super::waiting::WaitingTask;
+use crate::base::host::HostId;
 use crate::base::pool::lock;
 use crate::base::system::jobs::Turn;
+use crate::base::time::SimTime;
 
 /// How many tasks at the front of a queue the scheduler picks from. A larger number would not reach
 /// more orders, because the other tasks move up next.
@@ -177,7 +179,7 @@ pub(crate) enum Origin {
 
 struct TaskWaker {
     task: TaskId,
-    host: u32,
+    host: HostId,
     origin: Origin,
     is_notified: AtomicBool,
     wakeups: Arc<Wakeups>,
@@ -223,7 +225,7 @@ impl Unended {
 /// A task that was taken out of its slot to be polled.
 pub(crate) struct Running {
     pub(crate) id: TaskId,
-    pub(crate) host: u32,
+    pub(crate) host: HostId,
     pub(crate) future: BoxFuture<()>,
     task_waker: Arc<TaskWaker>,
 }
@@ -237,7 +239,7 @@ impl Running {
 }
 
 struct Task {
-    host: u32,
+    host: HostId,
     /// The task's future, or `None` while it is being polled.
     future: Option<BoxFuture<()>>,
     polls: Polls,
@@ -264,7 +266,7 @@ pub(crate) struct Tasks {
     /// The queue of woken tasks of each host.
     queues: Vec<VecDeque<TaskId>>,
     /// The hosts with a non-empty queue, in the order in which they run next.
-    turns: VecDeque<u32>,
+    turns: VecDeque<HostId>,
     wakeups: Arc<Wakeups>,
 }
 
@@ -282,7 +284,7 @@ impl Tasks {
     /// Adds a task on `host`, and queues it for its first poll. Returns its id and its waker.
     pub(crate) fn spawn(
         &mut self,
-        host: u32,
+        host: HostId,
         future: BoxFuture<()>,
         origin: Origin,
     ) -> (TaskId, Waker) {
@@ -315,7 +317,7 @@ impl Tasks {
     /// Appends a woken task to its host's queue, unless the task has ended.
     pub(crate) fn enqueue(&mut self, id: TaskId) {
         let Some(task) = self.slots[id.slot].task_of(id) else { return };
-        let queue = &mut self.queues[task.host as usize];
+        let queue = &mut self.queues[task.host];
         if queue.is_empty() {
             self.turns.push_back(task.host);
         }
@@ -323,15 +325,15 @@ impl Tasks {
     }
 
     /// Returns the next host in the rotation for which `runs` is true, and the length of its queue.
-    pub(crate) fn next_host(&self, runs: impl Fn(u32) -> bool) -> Option<(u32, usize)> {
+    pub(crate) fn next_host(&self, runs: impl Fn(HostId) -> bool) -> Option<(HostId, usize)> {
         let host = self.turns.iter().copied().find(|&host| runs(host))?;
-        Some((host, self.queues[host as usize].len()))
+        Some((host, self.queues[host].len()))
     }
 
     /// Takes the task at index `place` out of the queue of `host` to poll it, and moves the host to
     /// the end of the rotation. Returns `None` if the task has ended.
-    pub(crate) fn begin(&mut self, host: u32, place: usize, now: u64) -> Option<Running> {
-        let queue = &mut self.queues[host as usize];
+    pub(crate) fn begin(&mut self, host: HostId, place: usize, now: SimTime) -> Option<Running> {
+        let queue = &mut self.queues[host];
         let id = queue.remove(place);
         self.turns.retain(|&other| other != host);
         if !queue.is_empty() {
@@ -367,7 +369,7 @@ impl Tasks {
 
     /// Removes all tasks of `host`, and returns their futures. Drop those only when no lock is
     /// held.
-    pub(crate) fn kill(&mut self, host: u32) -> Vec<BoxFuture<()>> {
+    pub(crate) fn kill(&mut self, host: HostId) -> Vec<BoxFuture<()>> {
         let mut killed = Vec::new();
         for (slot, entry) in self.slots.iter_mut().enumerate() {
             if entry.task.as_ref().is_some_and(|task| task.host == host) {
@@ -377,7 +379,7 @@ impl Tasks {
             }
         }
 
-        self.queues[host as usize].clear();
+        self.queues[host].clear();
         self.turns.retain(|&other| other != host);
         killed
     }
@@ -401,7 +403,7 @@ impl Tasks {
     }
 
     /// Returns the host of a spinning task that the driver or the cluster has spawned.
-    pub(super) fn find_spinning_of_driver(&self, now: u64) -> Option<u32> {
+    pub(super) fn find_spinning_of_driver(&self, now: SimTime) -> Option<HostId> {
         let is_of_driver = |task: &Task| matches!(task.task_waker.origin, Origin::Driver(_));
         let spinning =
             self.unfinished().find(|task| is_of_driver(task) && task.polls.spins(now))?;
@@ -409,7 +411,7 @@ impl Tasks {
     }
 
     /// Returns a description of each unfinished task on `host`, except the pump, which never ends.
-    pub(crate) fn names_of(&self, host: u32) -> Vec<String> {
+    pub(crate) fn names_of(&self, host: HostId) -> Vec<String> {
         let on_host = self.unfinished().filter(|task| task.host == host);
         let named = on_host.filter(|task| task.task_waker.origin != Origin::Pump);
         named.map(|task| task.task_waker.name()).collect()

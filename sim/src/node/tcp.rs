@@ -24,6 +24,7 @@ use super::environment::{Environment, Hashed};
 use super::events::{HostEvent, Port};
 use super::host::PORT_DYNAMIC_MIN;
 use crate::base::choices::{Odds, Site};
+use crate::base::host::HostId;
 use crate::base::trace::digest;
 use crate::base::trace::frames::Frames;
 use crate::base::trace::record::RecordKind;
@@ -58,7 +59,7 @@ impl TcpSockets {
     pub(super) fn listen(
         &mut self,
         env: &mut Environment,
-        host: u32,
+        host: HostId,
         wanted: SocketAddr,
     ) -> io::Result<SocketAddr> {
         let bound = env.bind(host, wanted, |port| self.listeners.contains_key(&port))?;
@@ -114,7 +115,7 @@ impl TcpSockets {
     pub(super) fn dial(
         &mut self,
         env: &mut Environment,
-        host: u32,
+        host: HostId,
         to: SocketAddr,
     ) -> io::Result<u64> {
         if env.host(host).has_crashed_at_point {
@@ -124,7 +125,7 @@ impl TcpSockets {
         let own = self.source_of_dial(env, host, to)?;
 
         // A dial to an address without a host gets no answer.
-        let peer = env.host_at(host, to).unwrap_or(u32::MAX);
+        let peer = env.host_at(host, to).unwrap_or(HostId::NOWHERE);
         let id = env.next_id();
         let conn = Conn {
             ends: [End::opening(host, own), End::opening(peer, to)],
@@ -146,7 +147,7 @@ impl TcpSockets {
     fn source_of_dial(
         &self,
         env: &mut Environment,
-        host: u32,
+        host: HostId,
         to: SocketAddr,
     ) -> io::Result<SocketAddr> {
         let book = &env.network.addresses;
@@ -160,7 +161,7 @@ impl TcpSockets {
         Ok(SocketAddr::new(ip, port))
     }
 
-    fn free_port(&self, env: &mut Environment, host: u32) -> Option<u16> {
+    fn free_port(&self, env: &mut Environment, host: HostId) -> Option<u16> {
         let offset = env.next_id() % (PORT_DYNAMIC_MIN..=u16::MAX).len() as u64;
         let first = PORT_DYNAMIC_MIN + u16::try_from(offset).ok()?;
 
@@ -428,12 +429,12 @@ impl TcpSockets {
 
 /// Draws the number of bytes that a read or a write transfers. It is usually `most`, and at least
 /// one unless `most` is 0.
-fn draw_len(env: &mut Environment, host: u32, peer: u32, most: usize) -> usize {
+fn draw_len(env: &mut Environment, host: HostId, peer: HostId, most: usize) -> usize {
     if most < 2 {
         return most;
     }
 
     let fewer_max = u32::try_from(most - 1).unwrap_or(u32::MAX);
     let odds = Odds { per_million: SPLIT_ODDS, most: fewer_max };
-    most - env.choose(Site::Split, host, peer, odds) as usize
+    most - env.choose(Site::Split, host, peer.get(), odds) as usize
 }

@@ -2,18 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::task::Waker;
+use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
 use super::environment::Environment;
 use super::events::HostEvent;
 use crate::base::choices::{Odds, Site};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 
-/// The true time, in nanoseconds (146 years), that counts as never: a timer that is due then or
-/// later is not queued.
-const NEVER: u64 = 1 << 62;
-/// The shortest interval between spurious wake-ups under an `EarlyTimers` fault, in nanoseconds.
-const EARLY_EVERY: u64 = 500_000_000;
+/// The true time (146 years) from which on a timer is not queued, because no run lasts so long.
+const HORIZON: SimTime = SimTime::from_nanos(1 << 62);
+
+/// The shortest interval between spurious wake-ups under an `EarlyTimers` fault.
+const EARLY_EVERY: Duration = Duration::from_millis(500);
 
 /// All timers, by their ids.
 #[derive(Default)]
@@ -21,11 +24,11 @@ pub(crate) struct Timers(BTreeMap<u64, Timing>);
 
 /// The state of one timer. It uses the clock of `host`, or true time if `host` is `None`.
 struct Timing {
-    host: Option<u32>,
+    host: Option<HostId>,
     deadline: Instant,
-    /// The true time of this timer's valid entry in the event queue, or `u64::MAX` if it has none.
+    /// The true time of this timer's valid entry in the event queue, or `NEVER` if it has none.
     /// Entries for other times are stale.
-    queued_at: u64,
+    queued_at: SimTime,
     /// Whether the story sleeps on this timer for so long that it could seem stuck.
     is_long_sleep: bool,
     waker: Option<Waker>,
@@ -33,12 +36,12 @@ struct Timing {
 
 impl Timers {
     /// Adds a timer without a deadline, and returns its id.
-    pub(super) fn add(&mut self, env: &mut Environment, host: Option<u32>) -> u64 {
+    pub(super) fn add(&mut self, env: &mut Environment, host: Option<HostId>) -> u64 {
         let id = env.next_id();
         let timing = Timing {
             host,
             deadline: Instant::FAR_FUTURE,
-            queued_at: u64::MAX,
+            queued_at: SimTime::NEVER,
             is_long_sleep: false,
             waker: None,
         };
@@ -94,18 +97,18 @@ impl Timers {
     }
 
     /// Returns the true time at which the last of the story's long sleeps ends, if one will.
-    pub(crate) fn end_of_long_sleeps(&self) -> Option<u64> {
+    pub(crate) fn end_of_long_sleeps(&self) -> Option<SimTime> {
         let sleeps = self.0.values().filter(|timing| timing.is_long_sleep);
-        sleeps.map(|timing| timing.queued_at).filter(|at| *at < NEVER).max()
+        sleeps.map(|timing| timing.queued_at).filter(|at| *at < HORIZON).max()
     }
 
     /// Handles the event that was queued for the timer `id` and the true time `at`.
-    pub(super) fn handle_event(&mut self, env: &mut Environment, id: u64, at: u64) {
+    pub(super) fn handle_event(&mut self, env: &mut Environment, id: u64, at: SimTime) {
         let Some(timing) = self.0.get_mut(&id) else { return };
         if timing.queued_at != at {
             return;
         }
-        timing.queued_at = u64::MAX;
+        timing.queued_at = SimTime::NEVER;
 
         if timing.is_due(env) {
             env.wakers.extend(timing.waker.take());
@@ -116,16 +119,16 @@ impl Timers {
     }
 
     /// Reschedules all timers of `host` after its clock has changed.
-    pub(super) fn requeue(&mut self, env: &mut Environment, host: u32) {
+    pub(super) fn requeue(&mut self, env: &mut Environment, host: HostId) {
         for (&id, timing) in self.0.iter_mut().filter(|(_, timing)| timing.host == Some(host)) {
-            timing.queued_at = u64::MAX;
+            timing.queued_at = SimTime::NEVER;
             timing.queue(env, id);
         }
     }
 
     /// Spuriously wakes all tasks that wait for a timer of `host`. Schedules a repeat while the
     /// `EarlyTimers` fault lasts.
-    pub(super) fn wake_early(&self, env: &mut Environment, host: u32) {
+    pub(super) fn wake_early(&self, env: &mut Environment, host: HostId) {
         let of_host = self.0.values().filter(|timing| timing.host == Some(host));
         // Clone the waker: the timer still needs it for the real expiry.
         let wakers = Vec::from_iter(of_host.filter_map(|timing| timing.waker.clone()));
@@ -136,7 +139,7 @@ impl Timers {
 
         if env.host(host).conditions.has_early_timers() {
             let jitter_ms = env.choose(Site::EarlyWake, host, 0, Odds::up_to(256));
-            let at = env.now + EARLY_EVERY + u64::from(jitter_ms) * 1_000_000;
+            let at = env.now + EARLY_EVERY + Duration::from_millis(jitter_ms.into());
             env.queue.push(at, HostEvent::Spurious(host));
         }
     }
@@ -150,7 +153,7 @@ impl Timing {
     /// Queues an event for the deadline of this timer, unless it already has one that is no later.
     fn queue(&mut self, env: &mut Environment, id: u64) {
         let at = env.clock_of(self.host).true_time(self.deadline).max(env.now);
-        if self.deadline != Instant::FAR_FUTURE && at < self.queued_at.min(NEVER) {
+        if self.deadline != Instant::FAR_FUTURE && at < self.queued_at.min(HORIZON) {
             self.queued_at = at;
             env.queue.push(at, HostEvent::Timer(id));
         }

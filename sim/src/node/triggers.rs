@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::fault::{Cue, Trigger};
 
 #[derive(Default)]
 pub(super) struct Triggers {
     /// The number of a fault and its trigger, for each host and cue.
-    armed: BTreeMap<(u32, Cue), (usize, Trigger)>,
+    armed: BTreeMap<(HostId, Cue), (usize, Trigger)>,
     /// The connection and its end whose send has fired each fault.
     pub(super) sends: BTreeMap<usize, (u64, usize)>,
     /// The point that has fired each fault.
@@ -22,7 +24,7 @@ impl Triggers {
     }
 
     /// Returns the trigger that waits for this `cue` of `host`.
-    pub(super) fn armed(&self, host: u32, cue: Cue) -> Option<Trigger> {
+    pub(super) fn armed(&self, host: HostId, cue: Cue) -> Option<Trigger> {
         self.armed.get(&(host, cue)).map(|(_, trigger)| *trigger)
     }
 
@@ -32,7 +34,12 @@ impl Triggers {
 
     /// Counts a `cue` of `host`. If that fires a trigger, disarms it and returns it with the number
     /// of its fault.
-    pub(super) fn count(&mut self, now: u64, host: u32, cue: Cue) -> Option<(usize, Trigger)> {
+    pub(super) fn count(
+        &mut self,
+        now: SimTime,
+        host: HostId,
+        cue: Cue,
+    ) -> Option<(usize, Trigger)> {
         let (_, trigger) = self.armed.get_mut(&(host, cue))?;
         // The fault would begin too late.
         if now + trigger.delay >= trigger.before {

@@ -5,26 +5,28 @@ use std::io::ErrorKind::NotConnected;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use super::environment::{Environment, Hashed, receives};
 use super::events::{HostEvent, Port};
+use crate::base::host::HostId;
 use crate::base::trace::digest;
 use crate::base::trace::record::{RecordKind, Way};
 use crate::network::INBOX_LEN_MAX;
 
 /// The largest payload of a datagram over IPv4, in bytes.
 const DATAGRAM_LEN_MAX: usize = 65_507;
-/// The latency of a packet within one host, in nanoseconds.
-pub(super) const LOOPBACK: u64 = 10_000;
+/// The latency of a packet within one host.
+pub(super) const LOOPBACK: Duration = Duration::from_micros(10);
 
 /// A datagram in flight.
 #[derive(Debug)]
 pub(crate) struct Datagram {
     /// The datagram's id in the trace. It is 0 for loopback and injected datagrams.
     id: u64,
-    from_host: u32,
+    from_host: HostId,
     from: SocketAddr,
-    to_host: u32,
+    to_host: HostId,
     to: SocketAddr,
     bytes: Vec<u8>,
 }
@@ -76,7 +78,7 @@ impl UdpSockets {
     pub(super) fn bind(
         &mut self,
         env: &mut Environment,
-        host: u32,
+        host: HostId,
         wanted: SocketAddr,
     ) -> io::Result<SocketAddr> {
         let bound = env.bind(host, wanted, |port| self.sockets.contains_key(&port))?;
@@ -98,8 +100,8 @@ impl UdpSockets {
     }
 
     /// Closes the sockets of `host` after its process has died.
-    pub(super) fn close_all_of(&mut self, host: u32) {
-        self.unsent[host as usize] = Unsent::default();
+    pub(super) fn close_all_of(&mut self, host: HostId) {
+        self.unsent[host] = Unsent::default();
         self.sockets.retain(|(owner, _), _| *owner != host);
     }
 
@@ -108,7 +110,7 @@ impl UdpSockets {
     }
 
     /// Returns the number of sockets on `host`.
-    pub(super) fn count_of(&self, host: u32) -> usize {
+    pub(super) fn count_of(&self, host: HostId) -> usize {
         self.sockets.keys().filter(|(owner, _)| *owner == host).count()
     }
 
@@ -161,7 +163,7 @@ impl UdpSockets {
         }
 
         let is_blocked = env.host(host).conditions.is_blocked();
-        let unsent = &mut self.unsent[host as usize];
+        let unsent = &mut self.unsent[host];
         if is_blocked && unsent.len + bytes.len() > INBOX_LEN_MAX {
             socket.writer = Some(waker.clone());
             return Poll::Pending;
@@ -186,8 +188,8 @@ impl UdpSockets {
 
     /// Sends the datagrams that were queued while the I/O of `host` was blocked, and wakes the
     /// tasks that wait on its sockets.
-    pub(super) fn unblock(&mut self, env: &mut Environment, host: u32) {
-        let unsent = std::mem::take(&mut self.unsent[host as usize]);
+    pub(super) fn unblock(&mut self, env: &mut Environment, host: HostId) {
+        let unsent = std::mem::take(&mut self.unsent[host]);
         for Captured { from, to, bytes } in unsent.datagrams {
             transmit(env, host, from, to, &bytes);
         }
@@ -230,7 +232,7 @@ impl UdpSockets {
 }
 
 /// Puts a datagram of `host` on the network, which may lose, repeat or damage it.
-fn transmit(env: &mut Environment, host: u32, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
+fn transmit(env: &mut Environment, host: HostId, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
     let Some(to_host) = env.host_at(host, to) else { return };
     if to_host == host {
         let bytes = bytes.to_vec();
@@ -269,8 +271,8 @@ impl Captured {
 }
 
 impl Datagram {
-    /// Schedules the arrival for `time` nanoseconds from now.
-    fn arrives_after(self, env: &mut Environment, time: u64) {
+    /// Schedules the arrival for `time` from now.
+    fn arrives_after(self, env: &mut Environment, time: Duration) {
         env.queue.push(env.now + time, HostEvent::Datagram(Box::new(self)));
     }
 }

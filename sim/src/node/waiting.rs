@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::Location;
-use std::time::Duration;
 
 use super::spin::Polls;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 
 /// The most spawn locations that a report lists.
 const PLACES_MAX: usize = 20;
@@ -13,13 +14,13 @@ const PLACES_MAX: usize = 20;
 #[derive(Clone, Copy)]
 pub(super) struct WaitingTask {
     /// The task's host, or `None` for a task of the test itself.
-    pub(super) host: Option<u32>,
+    pub(super) host: Option<HostId>,
     pub(super) spawned_at: &'static Location<'static>,
     pub(super) polls: Polls,
 }
 
 /// Names the owner of a task on `host`.
-pub(crate) fn owner(host: Option<u32>) -> String {
+pub(crate) fn owner(host: Option<HostId>) -> String {
     host.map_or("the test".into(), |host| format!("host {host}"))
 }
 
@@ -32,7 +33,8 @@ pub(super) fn describe(tasks: &[WaitingTask]) -> String {
     // A place counts as idle since the earliest last poll among its tasks.
     let mut by_place = BTreeMap::new();
     for task in tasks {
-        let (since, hosts) = by_place.entry(task.spawned_at).or_insert((u64::MAX, BTreeSet::new()));
+        let (since, hosts) =
+            by_place.entry(task.spawned_at).or_insert((SimTime::NEVER, BTreeSet::new()));
         *since = task.polls.last_at.min(*since);
         hosts.insert(task.host);
     }
@@ -42,7 +44,7 @@ pub(super) fn describe(tasks: &[WaitingTask]) -> String {
     let mut lines = vec!["these tasks are waiting, longest idle first".to_owned()];
     for (place, (since, hosts)) in places.iter().take(PLACES_MAX) {
         let owners = Vec::from_iter(hosts.iter().copied().map(owner)).join(", ");
-        let since = Duration::from_nanos(*since);
+        let since = since.elapsed();
         lines.push(format!("spawned at {place} by {owners}, idle since {since:.3?}"));
     }
     if places.len() > PLACES_MAX {

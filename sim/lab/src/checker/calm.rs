@@ -3,41 +3,42 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use chinwag_core::membership::Config;
-use chinwag_core::time::nanos;
 use chinwag_sim::__internals::checker::agreement::HostView;
-use chinwag_sim::__internals::checker::deaths::{converges_within, seconds};
+use chinwag_sim::__internals::checker::deaths::{converges_within};
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::views::id;
 use chinwag_sim::__internals::checker::{Check, Violation};
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::{AddressBook, FIRST_PORT};
-
 use crate::checker::groups::groups;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
+use chinwag_sim::__internals::checker::Oracle;
 
-/// The interval between two checks for convergence, in nanoseconds.
-const LOOK_EVERY: u64 = 100_000_000;
+/// The interval between two checks for convergence.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// The most probe intervals for which a node that receives nothing stays in quarantine. It waits
 /// for 960 intervals of silence, and checks for that every 30 (`docs/protocol.md` §4.16.3).
 const SILENT_QUARANTINE_MAX: u32 = 990;
 
 /// A simulated cluster of bare state machines or of whole nodes, as the convergence checks need it.
-/// Times are nanoseconds of virtual time.
 pub(crate) trait Simulation {
     type View: HostView;
     /// The time for which the views must stay correct once they have converged after the last
-    /// fault, in nanoseconds.
-    const STAYS_FOR: u64;
+    /// fault.
+    const STAYS_FOR: Duration;
 
-    fn now(&self) -> u64;
+    fn now(&self) -> SimTime;
     /// Runs the simulation up to and including the time `until`.
-    fn run_until(&mut self, until: u64) -> Check;
+    fn run_until(&mut self, until: SimTime) -> Check;
     fn oracles(&mut self) -> &mut Oracles;
     /// Returns the index and view of each healthy node: one that runs, has not left, and is neither
     /// paused nor blocked.
-    fn well_views(&self) -> Vec<(u32, &Self::View)>;
+    fn well_views(&self) -> Vec<(HostId, &Self::View)>;
     /// Returns why the views of the healthy nodes are still wrong, or `None` if they are correct.
     /// See [`Oracles::unconverged`].
     fn unconverged(&self) -> Option<String>;
@@ -46,14 +47,15 @@ pub(crate) trait Simulation {
 
     /// Runs until the time `span`. If `converged` is `None`, sets it to the first time at which all
     /// views are found correct.
-    fn converge(&mut self, span: u64, converged: &mut Option<u64>) -> Check {
-        while converged.is_none() && self.now() < span {
-            self.run_until((self.now() + LOOK_EVERY).min(span))?;
+    fn converge(&mut self, span: Duration, converged: &mut Option<Duration>) -> Check {
+        let end = SimTime::after(span);
+while converged.is_none() && self.now() < end {
+            self.run_until((self.now() + LOOK_EVERY).min(end))?;
             if self.unconverged().is_none() {
-                *converged = Some(self.now());
+                *converged = Some(self.now().elapsed());
             }
         }
-        self.run_until(span)
+        self.run_until(end)
     }
 
     /// Returns a message that names a healthy node which still advertises blocked UDP although its
@@ -77,8 +79,8 @@ pub(crate) trait Simulation {
     }
 
     /// Runs the recovery phase after the last fault, starting now, and checks that the views
-    /// converge and stay correct. Returns the nanoseconds that they took to converge.
-    fn calm(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Result<u64, Violation> {
+    /// converge and stay correct. Returns the time that they took to converge.
+    fn calm(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Result<Duration, Violation> {
         let began = self.now();
         self.run_until_agreement(config, nodes, plan)?;
         let agreed = self.now();
@@ -86,7 +88,7 @@ pub(crate) trait Simulation {
         // Once the probe rounds in progress have ended, no healthy node may be suspected. A round's
         // length grows with the awareness score at its start, which may still rise by one.
         let score = (self.awareness_max() + 1).min(config.awareness_max);
-        let rounds = nanos(config.probe_interval * (u32::from(score) + 1));
+        let rounds = config.probe_interval * (u32::from(score) + 1);
         if rounds < Self::STAYS_FOR && !plan.disturbs_for_ever() {
             self.run_until(agreed + rounds)?;
             self.oracles().rests = true;
@@ -94,17 +96,17 @@ pub(crate) trait Simulation {
         self.run_until(agreed + Self::STAYS_FOR)?;
         self.oracles().rests = false;
 
-        let Some(reason) = self.unconverged() else { return Ok(agreed - began) };
-        let stayed = seconds(Self::STAYS_FOR);
+        let Some(reason) = self.unconverged() else { return Ok(agreed.since(began)) };
+        let stayed = Self::STAYS_FOR.as_secs_f64();
         let detail = format!("{reason}, although all had agreed {stayed} s before");
-        Err(Violation { oracle: "convergence", detail })
+        Err(Violation { oracle: Oracle::Convergence, detail })
     }
 
     /// Runs until all views are correct. Fails if that takes longer than `config` allows.
     fn run_until_agreement(&mut self, config: &Config, nodes: usize, plan: &Plan) -> Check {
         let began = self.now();
         let usual = converges_within(config, nodes);
-        let mut within = nanos(usual);
+        let mut within = usual;
 
         // Payloads that a fault delayed arrive now, perhaps from a process that has since died.
         // Agreement counts only after they have arrived.
@@ -112,9 +114,9 @@ pub(crate) trait Simulation {
 
         while let Some(reason) = self.unconverged().or_else(|| self.still_blocked(plan)) {
             if self.is_survivor_in_quarantine() {
-                within = nanos(usual + config.probe_interval * SILENT_QUARANTINE_MAX);
+                within = usual + config.probe_interval * SILENT_QUARANTINE_MAX;
             }
-            if self.now() - began > within {
+            if self.now().since(began) > within {
                 return Err(convergence_violation(&reason, &self.well_views(), within));
             }
             self.run_until(self.now() + LOOK_EVERY)?;
@@ -123,22 +125,26 @@ pub(crate) trait Simulation {
     }
 }
 
-/// Builds the violation for healthy nodes whose views are still wrong `within` nanoseconds after
-/// the last fault: `one_cluster` if they form separate groups, else `convergence`.
-fn convergence_violation(reason: &str, well: &[(u32, &impl HostView)], within: u64) -> Violation {
-    let after = format!("{:.0} s after the last fault", seconds(within));
+/// Builds the violation for healthy nodes whose views are still wrong `within` after the last
+/// fault: `one_cluster` if they form separate groups, else `convergence`.
+fn convergence_violation(
+    reason: &str,
+    well: &[(HostId, &impl HostView)],
+    within: Duration,
+) -> Violation {
+    let after = format!("{:.0} s after the last fault", within.as_secs_f64());
 
     let views: BTreeMap<_, _> = well.iter().copied().collect();
     let sees =
         |a, b| views[&a].member(id(b)).is_some_and(|seen| seen.epoch == views[&b].own().epoch);
-    let hosts: Vec<u32> = views.keys().copied().collect();
+    let hosts: Vec<HostId> = views.keys().copied().collect();
     let groups = groups(&hosts, sees);
 
     if groups.len() > 1 {
         let detail = format!("{after} there are several clusters: {groups:?}");
-        return Violation { oracle: "one_cluster", detail };
+        return Violation { oracle: Oracle::OneCluster, detail };
     }
-    Violation { oracle: "convergence", detail: format!("{reason}, {after}") }
+    Violation { oracle: Oracle::Convergence, detail: format!("{reason}, {after}") }
 }
 
 /// Returns whether the healthy nodes `well` know enough addresses to form one cluster.
@@ -150,11 +156,11 @@ fn convergence_violation(reason: &str, well: &[(u32, &impl HostView)], within: u
 /// its advertised address.
 pub(crate) fn can_meet(
     addresses: &AddressBook,
-    (well, seeds): (&[u32], usize),
-    port: impl Fn(u32) -> u16,
-    known: impl Fn(u32, u32) -> Option<SocketAddr>,
+    (well, seeds): (&[HostId], usize),
+    port: impl Fn(HostId) -> u16,
+    known: impl Fn(HostId, HostId) -> Option<SocketAddr>,
 ) -> bool {
-    let is_seed = |node| (node as usize) < seeds && port(node) == FIRST_PORT;
+    let is_seed = |node: HostId| node.index() < seeds && port(node) == FIRST_PORT;
     let knows = |a, b| is_seed(b) || known(a, b) == Some(addresses.home(b, port(b)));
     !addresses.has_strays() && groups(well, knows).len() <= 1
 }

@@ -4,6 +4,8 @@
 use chinwag_core::clock::Timestamp;
 use chinwag_core::time::WallTime;
 use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::checker::Oracle;
 
 /// The extra microseconds by which a timestamp may lead the wall clock. More than 4,096 timestamps
 /// in a microsecond carry into the time part, but no simulation comes near this allowance.
@@ -49,16 +51,16 @@ impl Clocks {
 
     /// Records that `node` has started a new process. With `kept_clock`, it has persisted its
     /// clock's bound, so its timestamps must continue to rise.
-    pub(crate) fn started(&mut self, node: u32, kept_clock: bool) {
+    pub(crate) fn started(&mut self, node: HostId, kept_clock: bool) {
         if !kept_clock {
-            self.sent[node as usize] = Timestamp::default();
+            self.sent[node] = Timestamp::default();
         }
-        self.is_resumed[node as usize] = kept_clock;
+        self.is_resumed[node] = kept_clock;
     }
 
     /// Records a reading of the wall clock of `node`. The highest reading limits its timestamps.
-    pub(crate) fn shows(&mut self, node: u32, wall: WallTime) {
-        let max = &mut self.wall_max[node as usize];
+    pub(crate) fn shows(&mut self, node: HostId, wall: WallTime) {
+        let max = &mut self.wall_max[node];
         *max = wall.as_micros().max(*max);
     }
 
@@ -67,9 +69,9 @@ impl Clocks {
     /// # Errors
     /// `hlc_rises` if the timestamp is not above the node's previous one; `hlc_bound` if it is too
     /// far ahead of the wall clock.
-    pub(crate) fn sent(&mut self, node: u32, wall: WallTime, stamp: Timestamp) -> Check {
-        let before = std::mem::replace(&mut self.sent[node as usize], stamp);
-        ensure(before < stamp, "hlc_rises", || {
+    pub(crate) fn sent(&mut self, node: HostId, wall: WallTime, stamp: Timestamp) -> Check {
+        let before = std::mem::replace(&mut self.sent[node], stamp);
+        ensure(before < stamp, Oracle::HlcRises, || {
             format!("host {node} stamped {before}, then {stamp}")
         })?;
         self.is_near(node, wall, stamp)
@@ -80,28 +82,28 @@ impl Clocks {
     /// # Errors
     /// `hlc_causality` if the clock is behind an accepted timestamp; `hlc_bound` if the node
     /// refused a valid timestamp, or its clock is too far ahead of the wall clock.
-    pub(crate) fn received(&mut self, node: u32, receipt: &Receipt) -> Check {
+    pub(crate) fn received(&mut self, node: HostId, receipt: &Receipt) -> Check {
         let Receipt { stamp, wall, after, was_refused, was_dropped } = *receipt;
 
         let is_far = stamp.micros() > wall.as_micros() + self.drift_max_micros;
-        ensure(!was_refused || is_far, "hlc_bound", || {
+        ensure(!was_refused || is_far, Oracle::HlcBound, || {
             format!("host {node} refused {stamp} at {wall:?}, which is near enough")
         })?;
 
-        ensure(was_refused || was_dropped || stamp <= after, "hlc_causality", || {
+        ensure(was_refused || was_dropped || stamp <= after, Oracle::HlcCausality, || {
             format!("host {node} received {stamp} and stands at {after}")
         })?;
 
         self.is_near(node, wall, after)
     }
 
-    fn is_near(&mut self, node: u32, wall: WallTime, stamp: Timestamp) -> Check {
+    fn is_near(&mut self, node: HostId, wall: WallTime, stamp: Timestamp) -> Check {
         self.shows(node, wall);
 
-        let max = self.wall_max[node as usize];
-        let window = if self.is_resumed[node as usize] { self.drift_max_micros / 2 } else { 0 };
+        let max = self.wall_max[node];
+        let window = if self.is_resumed[node] { self.drift_max_micros / 2 } else { 0 };
         let most = max + self.drift_max_micros + window + SLACK_MICROS;
-        ensure(stamp.micros() <= most, "hlc_bound", || {
+        ensure(stamp.micros() <= most, Oracle::HlcBound, || {
             format!("host {node} is at {stamp}, its wall clock was never past {max}")
         })
     }

@@ -1,8 +1,10 @@
 //! Splits nodes into groups that are connected, directly or through other nodes.
 
+use chinwag_sim::__internals::base::host::HostId;
+
 /// Returns the connected components of `nodes`, starting with that of the first node. Nodes `a` and
 /// `b` are connected if `joins(a, b)` or `joins(b, a)` is true.
-pub(crate) fn groups(nodes: &[u32], joins: impl Fn(u32, u32) -> bool) -> Vec<Vec<u32>> {
+pub(crate) fn groups(nodes: &[HostId], joins: impl Fn(HostId, HostId) -> bool) -> Vec<Vec<HostId>> {
     let mut groups = Vec::new();
     let mut apart = nodes.to_vec();
     while !apart.is_empty() {
@@ -10,7 +12,7 @@ pub(crate) fn groups(nodes: &[u32], joins: impl Fn(u32, u32) -> bool) -> Vec<Vec
         let mut group = vec![apart.remove(0)];
         let mut at = 0;
         while let Some(&node) = group.get(at) {
-            let (met, rest): (Vec<u32>, Vec<u32>) =
+            let (met, rest): (Vec<HostId>, Vec<HostId>) =
                 apart.into_iter().partition(|&other| joins(node, other) || joins(other, node));
             apart = rest;
             group.extend(met);
@@ -29,6 +31,6 @@ mod tests {
     fn who_is_joined_one_way_or_the_other_is_in_one_group() {
         let joins = |a, b| [(0, 2), (4, 2), (3, 1)].contains(&(a, b));
         assert_eq!(groups(&[0, 1, 2, 3, 4, 5], joins), [vec![0, 2, 4], vec![1, 3], vec![5]]);
-        assert_eq!(groups(&[], joins), Vec::<Vec<u32>>::new());
+        assert_eq!(groups(&[], joins), Vec::<Vec<HostId>>::new());
     }
 }

@@ -4,6 +4,8 @@
 use chinwag_core::membership::{Plane, STREAM_LEN_MAX, Stats};
 use chinwag_core::time::Instant;
 use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::checker::Oracle;
 
 /// The most timeouts that a state machine may handle at one instant. One timeout does all the work
 /// that is due, but an input may set a few more timers.
@@ -48,7 +50,7 @@ impl Machines {
     /// # Errors
     /// `poll_contract` if timers keep firing while time stands still, or fire too often in one
     /// second.
-    pub(crate) fn fired(&mut self, node: u32, now: Instant, next: Option<Instant>) -> Check {
+    pub(crate) fn fired(&mut self, node: HostId, now: Instant, next: Option<Instant>) -> Check {
         let gauge = self.gauge(node, now);
         gauge.fired = if gauge.at == now { gauge.fired + 1 } else { 1 };
         gauge.at = now;
@@ -57,10 +59,10 @@ impl Machines {
         let wakes = gauge.wakes;
 
         let is_past = next.is_some_and(|next| next <= now);
-        ensure(!is_past || fired <= FIRED_AT_ONCE_MAX, "poll_contract", || {
+        ensure(!is_past || fired <= FIRED_AT_ONCE_MAX, Oracle::PollContract, || {
             format!("host {node} has fired {fired} times at {now:?} and wants {next:?}")
         })?;
-        ensure(wakes <= WAKES_PER_SECOND_MAX, "poll_contract", || {
+        ensure(wakes <= WAKES_PER_SECOND_MAX, Oracle::PollContract, || {
             format!("host {node} woke {wakes} times in the second of {now:?}")
         })
     }
@@ -72,12 +74,12 @@ impl Machines {
     /// `poll_contract` if the deadline or the version changed, or a payload was sent.
     pub(crate) fn fired_early(
         &self,
-        node: u32,
+        node: HostId,
         before: (Option<Instant>, u64),
         after: (Option<Instant>, u64),
         sent: u32,
     ) -> Check {
-        ensure(before == after && sent == 0, "poll_contract", || {
+        ensure(before == after && sent == 0, Oracle::PollContract, || {
             format!("host {node} was woken early: from {before:?} to {after:?}, {sent} payloads")
         })
     }
@@ -87,8 +89,8 @@ impl Machines {
     ///
     /// # Errors
     /// `poll_contract` if the number exceeds `POLLS_MAX`.
-    pub(crate) fn drained(&self, node: u32, polls: u32) -> Check {
-        ensure(polls <= POLLS_MAX, "poll_contract", || {
+    pub(crate) fn drained(&self, node: HostId, polls: u32) -> Check {
+        ensure(polls <= POLLS_MAX, Oracle::PollContract, || {
             format!("host {node} is not drained by {polls} polls")
         })
     }
@@ -97,12 +99,12 @@ impl Machines {
     ///
     /// # Errors
     /// `mtu` if the payload is too long for `plane`; `resources` if the node sends too often.
-    pub(crate) fn sent(&mut self, node: u32, now: Instant, plane: Plane, len: usize) -> Check {
+    pub(crate) fn sent(&mut self, node: HostId, now: Instant, plane: Plane, len: usize) -> Check {
         let len_max = match plane {
             Plane::Datagram => self.datagram_len_max,
             Plane::Stream => STREAM_LEN_MAX,
         };
-        ensure(len <= len_max, "mtu", || {
+        ensure(len <= len_max, Oracle::Mtu, || {
             format!("host {node} sends {len} bytes as one {plane:?}")
         })?;
 
@@ -110,7 +112,7 @@ impl Machines {
         gauge.sent += 1;
         let Gauge { sent, received, .. } = *gauge;
 
-        ensure(sent <= SENT_PER_SECOND_MAX + 2 * received, "resources", || {
+        ensure(sent <= SENT_PER_SECOND_MAX + 2 * received, Oracle::Resources, || {
             format!(
                 "host {node} sent {sent} payloads in the second of {now:?}, having received \
                     {received}"
@@ -119,7 +121,7 @@ impl Machines {
     }
 
     /// Counts a payload that `node` receives, which raises its send limit for this second.
-    pub(crate) fn received(&mut self, node: u32, now: Instant) {
+    pub(crate) fn received(&mut self, node: HostId, now: Instant) {
         self.gauge(node, now).received += 1;
     }
 
@@ -128,8 +130,8 @@ impl Machines {
     /// # Errors
     /// `resources` if the machine shed a message or an event, although all its output was polled
     /// after every input.
-    pub(crate) fn counted(&self, node: u32, stats: &Stats) -> Check {
-        ensure(stats.outbox_shed == 0 && stats.events_shed == 0, "resources", || {
+    pub(crate) fn counted(&self, node: HostId, stats: &Stats) -> Check {
+        ensure(stats.outbox_shed == 0 && stats.events_shed == 0, Oracle::Resources, || {
             format!("host {node} shed {} messages, {} events", stats.outbox_shed, stats.events_shed)
         })
     }
@@ -138,15 +140,15 @@ impl Machines {
     ///
     /// # Errors
     /// `awareness` if the score is out of its range.
-    pub(crate) fn is_aware(&self, node: u32, score: u8, most: u8) -> Check {
-        ensure(score <= most, "awareness", || {
+    pub(crate) fn is_aware(&self, node: HostId, score: u8, most: u8) -> Check {
+        ensure(score <= most, Oracle::Awareness, || {
             format!("host {node} has a score of {score}, of at most {most}")
         })
     }
 
     /// Returns the gauge of `node`. Its rates start from 0 in each new second.
-    fn gauge(&mut self, node: u32, now: Instant) -> &mut Gauge {
-        let gauge = &mut self.gauges[node as usize];
+    fn gauge(&mut self, node: HostId, now: Instant) -> &mut Gauge {
+        let gauge = &mut self.gauges[node];
         let second = now.as_nanos() / 1_000_000_000;
         if gauge.second != second {
             gauge.second = second;

@@ -12,6 +12,8 @@ use chinwag_core::membership::{Cause, Death, Event, Member, State};
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::tamper::Tamper;
 use chinwag_sim::__internals::checker::views::id;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 
 /// A deliberate bug that the simulator gives a node, to test the oracles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,9 +101,9 @@ pub struct Mutant {
     /// The defect to inject.
     pub defect: Defect,
     /// The index of the defective node, or `None` for all nodes.
-    pub node: Option<u32>,
-    /// The virtual time from which the defect is active, in nanoseconds.
-    pub since: u64,
+    pub node: Option<HostId>,
+    /// The virtual time from which the defect is active.
+    pub since: SimTime,
 }
 
 /// The state that applies an injected defect to the inputs and outputs of nodes. Without a
@@ -125,11 +127,11 @@ impl Mutation {
     }
 
     /// Returns whether `defect` is active on `node` at the time `now`.
-    pub(crate) fn has(&self, node: u32, now: u64, defect: Defect) -> bool {
+    pub(crate) fn has(&self, node: HostId, now: SimTime, defect: Defect) -> bool {
         self.defect(node, now) == Some(defect)
     }
 
-    pub(crate) fn defect(&self, node: u32, now: u64) -> Option<Defect> {
+    pub(crate) fn defect(&self, node: HostId, now: SimTime) -> Option<Defect> {
         let Mutant { defect, node: mutant, since } = self.mutant?;
         let is_active = now >= since && mutant.is_none_or(|mutant| mutant == node);
         if is_active { Some(defect) } else { None }
@@ -137,7 +139,12 @@ impl Mutation {
 }
 
 impl Tamper for Mutation {
-    fn event(&mut self, node: u32, now: u64, event: &Event) -> Option<Vec<Event>> {
+    fn event(
+        &mut self,
+        node: HostId,
+        now: SimTime,
+        event: &Event,
+    ) -> Option<Vec<Event>> {
         let defect = self.defect(node, now)?;
 
         if let (Defect::NeverForgives, Event::Died(member)) = (defect, event) {
@@ -188,7 +195,7 @@ impl Tamper for Mutation {
         Some(events)
     }
 
-    fn clock_reading(&self, node: u32, now: u64, last: Timestamp) -> Timestamp {
+    fn clock_reading(&self, node: HostId, now: SimTime, last: Timestamp) -> Timestamp {
         if self.has(node, now, Defect::ClockGoesBack) {
             return Timestamp::from_raw(last.get() / 2);
         }
@@ -198,13 +205,13 @@ impl Tamper for Mutation {
         last
     }
 
-    fn alter_member(&self, node: u32, now: u64, member: &mut Member) {
+    fn alter_member(&self, node: HostId, now: SimTime, member: &mut Member) {
         if self.has(node, now, Defect::ShowsOldDetails) {
             member.metadata = member.metadata.without("dc");
         }
     }
 
-    fn alter_own(&self, node: u32, now: u64, local: &mut Member) {
+    fn alter_own(&self, node: HostId, now: SimTime, local: &mut Member) {
         if self.has(node, now, Defect::DoubtsItself) {
             local.state = State::Suspect;
         }
@@ -213,15 +220,15 @@ impl Tamper for Mutation {
         }
     }
 
-    fn never_forgives(&self, node: u32, now: u64) -> bool {
+    fn never_forgives(&self, node: HostId, now: SimTime) -> bool {
         self.has(node, now, Defect::NeverForgives)
     }
 
-    fn hangs_up(&self, node: u32, now: u64) -> bool {
+    fn hangs_up(&self, node: HostId, now: SimTime) -> bool {
         self.has(node, now, Defect::HangsUp)
     }
 
-    fn take_deaf_host(&mut self, now: u64) -> Option<u32> {
+    fn take_deaf_host(&mut self, now: SimTime) -> Option<HostId> {
         let node = self.mutant?.node?;
         if self.is_deafened || !self.has(node, now, Defect::Deaf) {
             return None;

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use chinwag_core::membership::{Cause, Config, Event, Member, State};
 use chinwag_core::time::Instant;
 use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::checker::Oracle;
 
 /// The oracle for the length of suspicions. It holds the start of each open suspicion, by the
 /// suspecting node's clock.
@@ -15,9 +17,9 @@ pub(crate) struct Suspicions {
     forges: bool,
     /// Whether nodes may go into quarantine (§4.16.4).
     may_quarantine: bool,
-    since: BTreeMap<(u32, u64), (u64, Instant)>,
+    since: BTreeMap<(HostId, u64), (u64, Instant)>,
     /// The nodes in quarantine. They accept reported deaths without a suspicion (§4.16.3).
-    quarantined: BTreeSet<u32>,
+    quarantined: BTreeSet<HostId>,
 }
 
 impl Suspicions {
@@ -38,7 +40,7 @@ impl Suspicions {
     /// # Errors
     /// `suspicion_time` if a member is declared dead before the minimum suspicion time;
     /// `self_is_alive` if `observer` enters quarantine although quarantine is off.
-    pub(crate) fn event(&mut self, observer: u32, now: Instant, event: &Event) -> Check {
+    pub(crate) fn event(&mut self, observer: HostId, now: Instant, event: &Event) -> Check {
         let of = |member: &Member| (observer, member.id.get());
         match event {
             // If a member is already suspect when it joins the view, its suspicion starts then.
@@ -56,7 +58,7 @@ impl Suspicions {
             }
             Event::Quarantined { cause } => {
                 self.quarantined.insert(observer);
-                return ensure(self.may_quarantine, "self_is_alive", || {
+                return ensure(self.may_quarantine, Oracle::SelfIsAlive, || {
                     format!("host {observer} goes into quarantine ({cause}), which is off")
                 });
             }
@@ -67,7 +69,7 @@ impl Suspicions {
     }
 
     /// Returns whether `observer` may declare `member` dead without suspecting it first.
-    fn needs_no_suspicion(&self, observer: u32, member: &Member) -> bool {
+    fn needs_no_suspicion(&self, observer: HostId, member: &Member) -> bool {
         // `docs/protocol.md` §4.16: a node in quarantine accepts reported deaths.
         if self.quarantined.contains(&observer) {
             return true;
@@ -88,7 +90,7 @@ impl Suspicions {
     /// and the start of its suspicion, if it had one.
     fn check_length(
         &self,
-        observer: u32,
+        observer: HostId,
         now: Instant,
         member: &Member,
         since: Option<(u64, Instant)>,
@@ -100,7 +102,7 @@ impl Suspicions {
 
         let least = self.least;
         let is_long_enough = lasted.is_some_and(|lasted| lasted >= least);
-        ensure(self.forges || is_long_enough, "suspicion_time", || {
+        ensure(self.forges || is_long_enough, Oracle::SuspicionTime, || {
             format!(
                 "host {observer} declares {} dead after a suspicion of {lasted:?}; the least is \
                  {least:?}",
@@ -110,7 +112,7 @@ impl Suspicions {
     }
 
     /// Records that `node` has started a new process, and clears its suspicions and its quarantine.
-    pub(crate) fn started(&mut self, node: u32) {
+    pub(crate) fn started(&mut self, node: HostId) {
         self.since.retain(|&(observer, _), _| observer != node);
         self.quarantined.remove(&node);
     }

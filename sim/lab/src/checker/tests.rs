@@ -1,6 +1,7 @@
 //! Each oracle against a broken stream of observations, which it must catch, and a sound one beside
 //! it, which it must not.
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::{Epoch, Incarnation};
 use chinwag_core::membership::{Cause, Config, Death, Event, Member, Plane, State, Stats};
@@ -12,7 +13,7 @@ use super::clocks::{Clocks, Receipt};
 use super::machine::{Machines, POLLS_MAX};
 use super::suspicions::Suspicions;
 
-fn member(node: u32, epoch: u64, incarnation: u32, state: State) -> Member {
+fn member(node: HostId, epoch: u64, incarnation: u32, state: State) -> Member {
     let addr = crate::protocol::host::first_addr(node);
     let mut member = Member::new(id(node), Epoch::new(epoch), addr);
     member.incarnation = Incarnation::new(incarnation);

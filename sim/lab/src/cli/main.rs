@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anstream::{eprintln, println};
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::time::nanos;
 use chinwag_lab::search::args;
 use chinwag_lab::search::case::{self, Case};
@@ -23,7 +24,6 @@ use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run};
 use chinwag_sim::__internals::base::repeat::{Twice, parse_seeds};
 use chinwag_sim::__internals::base::span::span;
 use chinwag_sim::__internals::base::trace::{write_timeline, write_trace};
-use chinwag_sim::__internals::checker::deaths::seconds;
 use chinwag_sim::__internals::fault::{Plan, Timed};
 use chinwag_sim::fault::{Fault, Quality};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -83,7 +83,7 @@ impl ClusterArgs {
     fn scenario(&self, nodes: usize, seed: u64, faults: Faults) -> Scenario {
         let config = args::preset(&self.preset).expect("the command line takes no other");
         let level = self.level;
-        let span = nanos(self.span);
+        let span = self.span;
         Scenario { level, nodes, seed, span, config, faults, ..Scenario::default() }
     }
 }
@@ -280,7 +280,7 @@ fn plan_of(args: &RunArgs, nodes: usize) -> Result<Plan, String> {
     let quality = Quality::losing(args.loss);
     if quality.loss > 0 {
         let fault = Fault::Link { from: vec![], to: vec![], quality };
-        faults.push(Timed { at: 0, until: u64::MAX, fault });
+        faults.push(Timed { at: SimTime::ZERO, until: SimTime::NEVER, fault });
     }
     Ok(Plan { faults })
 }
@@ -358,7 +358,7 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
     let left = of(&small.outcome);
     let plan = small.scenario.plan();
     let present = small.scenario.scenario.nodes - small.scenario.scenario.absent.len();
-    let span_s = seconds(small.scenario.scenario.span);
+    let span_s = small.scenario.scenario.span.as_secs_f64();
     let choices =
         small.scenario.tape.as_ref().map(chinwag_sim::__internals::base::choices::Tape::len);
 
@@ -386,10 +386,10 @@ fn shrink(scenario: &Scenario, outcome: &RunOutcome, args: &ExploreArgs) -> Resu
 
 fn show_plan(plan: &Plan) {
     for timed in &plan.faults {
-        let at = seconds(timed.at);
+        let at = timed.at.as_secs_f64();
         let until = match timed.until {
-            u64::MAX => "the end".into(),
-            until => format!("{} s", seconds(until)),
+            SimTime::NEVER => "the end".into(),
+            until => format!("{} s", until.as_secs_f64()),
         };
         eprintln!("  {at} s to {until}: {}, {}", timed.fault.family(), timed.fault);
     }
@@ -397,13 +397,13 @@ fn show_plan(plan: &Plan) {
 
 fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Value], as_json: bool) {
     let Search { seeds, events, hash, healed_max, healed_sum, false_deaths, excused, .. } = found;
-    let healed_mean = seconds(healed_sum / (*seeds).max(1));
+    let healed_mean = healed_sum.as_secs_f64() / (*seeds).max(1) as f64;
 
     if as_json {
         let report = json!({
             "seeds": seeds, "events": events, "wall_s": wall_s,
             "trace_hash": format!("{hash:016x}"),
-            "healed_max_s": seconds(*healed_max), "healed_mean_s": healed_mean,
+            "healed_max_s": healed_max.as_secs_f64(), "healed_mean_s": healed_mean,
             "false_deaths": false_deaths, "excused": excused,
             "faults": found.applied, "fault_seeds": found.applied_seeds,
             "events_emitted": found.emitted,
@@ -416,7 +416,7 @@ fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Valu
     println!("{seeds} seeds, {events} events in {wall_s:.1} s; trace {hash:016x}");
     println!(
         "healed in {healed_mean:.1} s, at most {:.1} s; {false_deaths} deaths of the living",
-        seconds(*healed_max)
+        healed_max.as_secs_f64()
     );
     println!("excused by: {excused:?}");
     println!("faults: {:?}", found.applied);

@@ -55,8 +55,8 @@ fn bad_links(args: &QuarantineArgs, config: &Config) -> bool {
     println!("| link | out | after at most | returns | back | after at most | well members dead |");
     println!("|---|---|---|---|---|---|---|");
 
-    let last = |times: &[u64]| match times.last() {
-        Some(&last) => format!("{:.1} s", Duration::from_nanos(last).as_secs_f64()),
+    let last = |times: &[Duration]| match times.last() {
+        Some(&last) => format!("{:.1} s", last.as_secs_f64()),
         None => "-".to_owned(),
     };
     let mut is_well = true;

@@ -8,6 +8,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::Config;
 use chinwag_core::rng::Rng;
 use chinwag_core::time::nanos;
@@ -64,9 +66,9 @@ pub fn presets() -> [(&'static str, Config); 4] {
     PRESETS.map(|name| (name, preset(name).expect("each has a configuration")))
 }
 
-/// Stops members as `ends` describes, in clusters of `members` nodes. Returns the nanoseconds from
-/// each stop to its detection, in ascending order.
-pub fn known_after(config: &Config, members: usize, ends: Ends, seed: u64) -> Vec<u64> {
+/// Stops members as `ends` describes, in clusters of `members` nodes. Returns the time from each
+/// stop to its detection, in ascending order.
+pub fn known_after(config: &Config, members: usize, ends: Ends, seed: u64) -> Vec<Duration> {
     let mut rng = Rng::new(seed);
     // Stop at most a quarter of each cluster, so that it stays near its nominal size.
     let turns = ((members / 4).clamp(1, 20) / ends.at_once).max(1);
@@ -81,14 +83,14 @@ pub fn known_after(config: &Config, members: usize, ends: Ends, seed: u64) -> Ve
 }
 
 /// Runs one cluster in which `turns` groups of members stop, one group after another. Returns the
-/// nanoseconds until each stop was detected.
+/// time until each stop was detected.
 fn end_in_turn(
     config: &Config,
     members: usize,
     turns: usize,
     ends: Ends,
     rng: &mut Rng,
-) -> Vec<u64> {
+) -> Vec<Duration> {
     let apart = config.pause_forgiven * 2 + config.probe_interval * 5;
     let mut plan = Plan::default();
     let mut ended = Vec::new();
@@ -99,26 +101,26 @@ fn end_in_turn(
         for node in nodes.by_ref().take(ends.at_once) {
             let fault = Fault::Crash { node, moves: false, keeps_clock: false };
             plan = plan.with(at, Duration::MAX, fault);
-            ended.push((node, nanos(at)));
+            ended.push((HostId::new(node), SimTime::after(at)));
         }
     }
 
     let mut world = world(config, members, plan, rng.next_u64(), !ends.are_killed);
     world.record_deaths();
     let until = SETTLES_FOR + apart * u32::try_from(turns).expect("few") + apart;
-    world.run_until(nanos(until)).expect("nothing is checked");
+    world.run_until(SimTime::after(until)).expect("nothing is checked");
 
     let declared_deaths = world.take_deaths();
     let mut times = Vec::new();
     for (place, &(node, at)) in ended.iter().enumerate() {
         let of_it = declared_deaths.iter().filter(|declared| declared.subject == node);
-        let mut known: Vec<u64> = of_it.map(|declared| declared.at.saturating_sub(at)).collect();
+        let mut known: Vec<Duration> = of_it.map(|declared| declared.at.since(at)).collect();
         known.sort_unstable();
 
         let left = members - (place / ends.at_once + 1) * ends.at_once;
         let wanted = if ends.known_to_all { left } else { members / 2 };
         // A death that too few members have declared counts as never detected.
-        times.push(known.get(wanted - 1).copied().unwrap_or(u64::MAX));
+        times.push(known.get(wanted - 1).copied().unwrap_or(Duration::MAX));
     }
     times
 }
@@ -142,7 +144,7 @@ pub fn stand_still(
 
     let mut world = world(config, members, plan, rng.next_u64(), true);
     world.record_deaths();
-    world.run_until(nanos(SETTLES_FOR + apart * (hosts + 1))).expect("nothing is checked");
+    world.run_until(SimTime::after(SETTLES_FOR + apart * (hosts + 1))).expect("nothing is checked");
 
     let dead: BTreeSet<_> = world.take_deaths().iter().map(|declared| declared.subject).collect();
     dead.len()
@@ -158,7 +160,7 @@ pub fn at_rest(config: &Config, members: usize) -> u64 {
 /// Runs `world`, and returns the bytes per second that all nodes send from `from` to `from + span`.
 fn bytes_a_second(world: &mut World, from: Duration, span: Duration) -> u64 {
     let mut bytes_until = |until: Duration| {
-        world.run_until(nanos(until)).expect("nothing is checked");
+        world.run_until(SimTime::after(until)).expect("nothing is checked");
         world.tally().datagram_bytes + world.tally().stream_bytes
     };
 
@@ -172,9 +174,9 @@ fn world(config: &Config, members: usize, plan: Plan, seed: u64, vanish: bool) -
     World::new(setup, plan, seed, Box::new(Hosts { seeded: Seeded::new(seed), vanish }))
 }
 
-/// Formats the median and the 99th percentile of `times` (nanoseconds) as a table cell. The unit is
+/// Formats the median and the 99th percentile of `times` as a table cell. The unit is
 /// seconds, or milliseconds if the 99th percentile is below one second.
-pub fn cell(times: &[u64]) -> String {
+pub fn cell(times: &[Duration]) -> String {
     match (percentile(times, 50), percentile(times, 99)) {
         (Some(p50), Some(p99)) if p99 < 1.0 => {
             format!("{:.0} / {:.0} ms", p50 * 1e3, p99 * 1e3)

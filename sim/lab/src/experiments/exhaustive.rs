@@ -31,7 +31,7 @@ use std::time::Duration;
 use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::choices::{Choices, Key, Odds, Site};
 use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
-use chinwag_sim::__internals::checker::{Check, Violation};
+use chinwag_sim::__internals::checker::{Oracle, Check, Violation};
 use serde_json::{Value, json};
 
 use crate::checker::mutant::Mutant;
@@ -41,7 +41,7 @@ use cluster::Cluster;
 const JOIN_STEPS_MAX: usize = 10_000;
 /// The nanoseconds, by its own clocks, in which a cluster must converge once faults end. That is
 /// enough for a reconnection or two, and an exchange of member tables.
-const HEALS_WITHIN: u64 = 300_000_000_000;
+const HEALS_WITHIN: Duration = Duration::from_secs(300);
 
 /// The parameters of a search.
 #[derive(Clone, Debug)]
@@ -337,7 +337,7 @@ fn joined(search: &Search, log: Log) -> Result<Cluster, Violation> {
     let mut cluster = Cluster::new(search.nodes, &search.config, search.mutant)?;
     for nth in 0..JOIN_STEPS_MAX {
         // §4.15.2: an observer examines a lost connection only if the peer has sent a datagram.
-        let has_probed = Duration::from_nanos(cluster.latest()) > 4 * search.config.probe_interval;
+        let has_probed = cluster.latest().elapsed() > 4 * search.config.probe_interval;
         if cluster.is_converged() && (has_probed || !search.kills) {
             cluster.kills = search.kills;
             cluster.release(search.crashes, search.restarts, log == Log::On);
@@ -345,7 +345,7 @@ fn joined(search: &Search, log: Log) -> Result<Cluster, Violation> {
         }
         step(&mut cluster, nth, &mut Order(&[]))?;
     }
-    Err(Violation { oracle: "convergence", detail: "a calm cluster does not join".into() })
+    Err(Violation { oracle: Oracle::Convergence, detail: "a calm cluster does not join".into() })
 }
 
 /// Runs one path of `search.depth` steps, picked by `choices`, on a joined cluster. Then checks

@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::Config;
-use chinwag_core::time::nanos;
 use chinwag_sim::__internals::base::choices::Seeded;
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::fault::{Fault, Nodes, Quality};
@@ -72,17 +73,17 @@ pub const TROUBLES: [(&str, Trouble); 10] = [
     ("half of all refuse connections", Trouble::Refuses),
 ];
 
-/// The results of a run with bad links. Times are in nanoseconds.
+/// The results of a run with bad links. Times are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// For each bad member that dropped out, the time from the start of the fault until no healthy
     /// member had it in its view.
-    pub out: Vec<u64>,
+    pub out: Vec<Duration>,
     /// The number of times that a bad member returned to a view while its link was still bad.
     pub returns: usize,
     /// For each bad member that came back, the time from the end of the fault until all healthy
     /// members had it in their views.
-    pub back: Vec<u64>,
+    pub back: Vec<Duration>,
     /// The number of healthy members that another healthy member declared dead.
     pub well_dead: usize,
 }
@@ -133,20 +134,20 @@ pub fn measure(
     let mut world = world(config, members, plan, seed);
     world.record_deaths();
 
-    let begins = nanos(SETTLES_FOR);
-    let ends = nanos(SETTLES_FOR + span);
+    let begins = SimTime::after(SETTLES_FOR);
+    let ends = SimTime::after(SETTLES_FOR + span);
     let mut report = Report::default();
     let mut states = vec![BadMember::default(); bad as usize];
     let mut now = begins;
-    while now <= ends + nanos(span) {
+    while now <= ends + span {
         world.run_until(now).expect("nothing is checked");
-        for (subject, member) in (well..).zip(&mut states) {
+        for (subject, member) in (well..).map(HostId::new).zip(&mut states) {
             let seen = world.seen_by(well, subject);
             if now < ends {
                 let is_out = seen == 0;
                 if is_out && !member.was_out {
                     member.was_out = true;
-                    report.out.push(now - begins);
+                    report.out.push(now.since(begins));
                 }
                 if member.is_out && !is_out {
                     report.returns += 1;
@@ -154,14 +155,15 @@ pub fn measure(
                 member.is_out = is_out;
             } else if seen == well as usize && !member.is_back {
                 member.is_back = true;
-                report.back.push(now - ends);
+                report.back.push(now.since(ends));
             }
         }
-        now += nanos(LOOK_EVERY);
+        now += LOOK_EVERY;
     }
 
     let dead = world.take_deaths().into_iter();
-    let well_dead = dead.filter(|death| death.observer < well && death.subject < well);
+let is_well = |host: HostId| host.get() < well;
+let well_dead = dead.filter(|death| is_well(death.observer) && is_well(death.subject));
     report.well_dead = well_dead.map(|death| death.subject).collect::<BTreeSet<_>>().len();
 
     report.out.sort_unstable();
@@ -224,10 +226,10 @@ pub fn wronged(
     let mut world = world(config, members, plan, seed);
 
     let mut out = BTreeSet::new();
-    let mut now = 0;
-    while now < nanos(SETTLES_FOR + span * 2) {
+    let mut now = SimTime::ZERO;
+    while now < SimTime::after(SETTLES_FOR + span * 2) {
         // Sampling every 10 s is enough: no preset has a shorter quarantine.
-        now += nanos(Duration::from_secs(10));
+        now += Duration::from_secs(10);
         world.run_until(now).expect("nothing is checked");
         out.extend(world.quarantined());
     }

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::{Config, Membership};
-use chinwag_core::time::nanos;
 use chinwag_sim::__internals::base::choices::Seeded;
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::fault::Fault;
@@ -45,7 +45,7 @@ pub fn measure(config: &Config, members: usize, few: usize, seed: u64) -> Split 
     let mut passed = Duration::ZERO;
     let mut sent: Vec<Vec<u64>> = Vec::new();
     while split.right_after.is_none() && passed <= config.pause_forgiven * 10 {
-        world.run_until(nanos(at + passed)).expect("nothing is checked");
+        world.run_until(SimTime::after(at + passed)).expect("nothing is checked");
 
         let now: Vec<u64> = world.machines().map(|machine| machine.stats().datagrams_out).collect();
         split.datagrams_max = most_since(&now, sent.first());

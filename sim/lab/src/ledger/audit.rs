@@ -1,5 +1,7 @@
 //! [`Audit`]: passes what happens in a cluster to its [`Ledger`].
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag::Members;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::fault::Timed;
@@ -21,31 +23,31 @@ impl Audit {
 }
 
 impl Auditor for Audit {
-    fn fault_begins(&mut self, now: u64, fault: &Timed) {
+    fn fault_begins(&mut self, now: SimTime, fault: &Timed) {
         self.clear.begin(now, fault);
     }
 
-    fn fault_ends(&mut self, now: u64, fault: &Timed) {
+    fn fault_ends(&mut self, now: SimTime, fault: &Timed) {
         self.clear.end(now, fault);
     }
 
-    fn process_starts(&mut self, host: u32) {
+    fn process_starts(&mut self, host: HostId) {
         self.ledger.leaves(host, None);
     }
 
-    fn leave_begins(&mut self, now: u64, host: u32) {
+    fn leave_begins(&mut self, now: SimTime, host: HostId) {
         self.ledger.leaves(host, Some(now));
     }
 
-    fn view_changes(&mut self, host: u32, hosts: u32, view: &Members) {
+    fn view_changes(&mut self, host: HostId, hosts: usize, view: &Members) {
         self.ledger.sees(host, hosts, view);
     }
 
-    fn is_called(&self, host: u32) -> bool {
+    fn is_called(&self, host: HostId) -> bool {
         self.ledger.is_called(host)
     }
 
-    fn check(&mut self, now: u64, is_well: &dyn Fn(u32) -> bool) -> Check {
+    fn check(&mut self, now: SimTime, is_well: &dyn Fn(HostId) -> bool) -> Check {
         self.ledger.watch(now, self.clear.since(), is_well)
     }
 }

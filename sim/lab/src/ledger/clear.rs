@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chinwag_core::time::nanos;
 use chinwag_sim::__internals::fault::Timed;
 use chinwag_sim::fault::Fault;
+use chinwag_sim::__internals::base::time::SimTime;
 
 /// The time after a fault until calls count as undisturbed again. It covers detecting a silent
 /// connection (`keepalive_calls` and `keepalive_timeout`) and opening a new one (`hello_timeout`,
@@ -15,13 +15,13 @@ pub(crate) const RECOVERS_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(crate) struct Clear {
     active: u32,
-    /// The true (simulator) time, in nanoseconds, at which the effects of past faults are over.
-    settled_at: u64,
+    /// The true (simulator) time at which the effects of past faults are over.
+    settled_at: SimTime,
 }
 
 impl Clear {
     /// Records that the fault `timed` begins at `now`. Ignores faults that do not disturb calls.
-    pub(crate) fn begin(&mut self, now: u64, timed: &Timed) {
+    pub(crate) fn begin(&mut self, now: SimTime, timed: &Timed) {
         if !timed.fault.disturbs_calls() {
             return;
         }
@@ -33,27 +33,27 @@ impl Clear {
     }
 
     /// Records that `timed` ends at `now`. [`Clear::begin`] must have been called for that fault.
-    pub(crate) fn end(&mut self, now: u64, timed: &Timed) {
+    pub(crate) fn end(&mut self, now: SimTime, timed: &Timed) {
         if timed.fault.disturbs_calls() {
             self.active -= u32::from(!is_state(timed));
             self.settles_after(now);
         }
     }
 
-    /// Returns the true time, in nanoseconds, from which calls count as undisturbed. It may be in
-    /// the future. Returns `None` while a disturbing fault is active.
-    pub(crate) fn since(&self) -> Option<u64> {
+    /// Returns the true time from which calls count as undisturbed. It may be in the future.
+    /// Returns `None` while a disturbing fault is active.
+    pub(crate) fn since(&self) -> Option<SimTime> {
         (self.active == 0).then_some(self.settled_at)
     }
 
-    fn settles_after(&mut self, now: u64) {
-        self.settled_at = now + nanos(RECOVERS_WITHIN);
+    fn settles_after(&mut self, now: SimTime) {
+        self.settled_at = now + RECOVERS_WITHIN;
     }
 }
 
 /// Returns whether `timed` crashes, pauses or blocks one node for ever. The other nodes adapt to
 /// that, so it does not count as an active fault.
-const fn is_state(timed: &Timed) -> bool {
+fn is_state(timed: &Timed) -> bool {
     let stops = matches!(
         timed.fault,
         Fault::Crash { .. }
@@ -62,7 +62,7 @@ const fn is_state(timed: &Timed) -> bool {
             | Fault::IoBlock(_)
             | Fault::Suspend { .. }
     );
-    stops && timed.until == u64::MAX
+    stops && timed.until == SimTime::NEVER
 }
 
 #[cfg(test)]
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn calls_are_undisturbed_once_all_faults_are_over_for_long_enough() {
         let recovers = nanos(RECOVERS_WITHIN);
-        let of = |fault, until| Timed { at: 0, until, fault };
+        let of = |fault, until| Timed { at: SimTime::ZERO, until, fault };
         let cut = of(Fault::Cut { from: vec![0], to: vec![1], one_way: false }, 10);
         let pause = of(Fault::FullPause(1), 20);
         let mut clear = Clear::default();

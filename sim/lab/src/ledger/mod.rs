@@ -8,10 +8,11 @@ mod watch;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
 use chinwag_sim::__internals::base::pool::lock;
-use chinwag_sim::__internals::checker::{Check, Violation, ensure};
+use chinwag_sim::__internals::checker::{Oracle, Check, Violation, ensure};
 use serde::Serialize;
 
 pub(crate) use self::audit::Audit;
@@ -63,8 +64,8 @@ enum Ending {
 
 #[derive(Debug)]
 struct Entry {
-    from: u32,
-    to: u32,
+    from: HostId,
+    to: HostId,
     runs: u32,
     ended: Option<Ending>,
     /// The error that the caller got, if the call failed.
@@ -74,9 +75,9 @@ struct Entry {
 #[derive(Default)]
 struct Books {
     entries: BTreeMap<u64, Entry>,
-    open: BTreeMap<u64, u32>,
+    open: BTreeMap<u64, HostId>,
     /// The number of handlers that have begun and have neither ended nor been dropped, by host.
-    running: BTreeMap<u32, i64>,
+    running: BTreeMap<HostId, i64>,
     calls: Calls,
     watched: watch::Watched,
     /// Whether a fault corrupts datagrams in this run. Nodes may then hold false epochs of peers.
@@ -100,7 +101,7 @@ pub(crate) struct Ticket {
 
 impl Ledger {
     /// Records a new call from host `from` to host `to`, and returns its ticket.
-    pub(crate) fn begin(&self, from: u32, to: u32) -> Ticket {
+    pub(crate) fn begin(&self, from: HostId, to: HostId) -> Ticket {
         let mut books = lock(&self.books);
         let id = books.entries.len() as u64;
         books.entries.insert(id, Entry { from, to, runs: 0, ended: None, status: None });
@@ -112,7 +113,7 @@ impl Ledger {
 
     /// Records and checks that a handler on `host` begins call `id`. The handler holds the returned
     /// guard while it runs. `is_offered` says whether the host still offers the service.
-    pub(crate) fn runs(&self, id: u64, host: u32, is_offered: bool) -> Running {
+    pub(crate) fn runs(&self, id: u64, host: HostId, is_offered: bool) -> Running {
         let mut books = lock(&self.books);
         *books.running.entry(host).or_default() += 1;
         books.watched.moves(id);
@@ -141,7 +142,7 @@ impl Ledger {
     }
 
     /// Returns whether another host has an open call to `host` whose handler has begun.
-    pub(crate) fn is_called(&self, host: u32) -> bool {
+    pub(crate) fn is_called(&self, host: HostId) -> bool {
         let books = lock(&self.books);
         let entries = books.open.keys().filter_map(|id| books.entries.get(id));
         let mut calls = entries.filter(|entry| entry.runs > 0);
@@ -149,17 +150,17 @@ impl Ledger {
     }
 
     /// Fails if any of `hosts` still has an open outbound call or a running handler.
-    pub(crate) fn is_quiet(&self, hosts: &[u32]) -> Check {
+    pub(crate) fn is_quiet(&self, hosts: &[HostId]) -> Check {
         let books = lock(&self.books);
 
         let waiting: Vec<_> = books.open.iter().filter(|(_, from)| hosts.contains(from)).collect();
-        ensure(waiting.is_empty(), "rpc_pending", || {
+        ensure(waiting.is_empty(), Oracle::RpcPending, || {
             format!("these calls have not ended, by who made them: {waiting:?}")
         })?;
 
         let mut running = books.running.iter().filter(|(host, _)| hosts.contains(host));
         let is_idle = running.all(|(_, &count)| count == 0);
-        ensure(is_idle, "rpc_handlers", || {
+        ensure(is_idle, Oracle::RpcHandlers, || {
             format!("handlers that nobody waits for still run: {:?}", books.running)
         })
     }
@@ -178,22 +179,22 @@ impl Books {
     }
 
     /// Counts a run of the handler of call `id` on `host`, and checks that it may run.
-    fn runs(&mut self, id: u64, host: u32, is_offered: bool) -> Check {
+    fn runs(&mut self, id: u64, host: HostId, is_offered: bool) -> Check {
         let Some(entry) = self.entries.get_mut(&id) else {
-            return ensure(false, "rpc_once", || {
+            return ensure(false, Oracle::RpcOnce, || {
                 format!("host {host} answers call {id}, which nobody made")
             });
         };
         entry.runs += 1;
 
-        ensure(entry.to == host, "rpc_once", || {
+        ensure(entry.to == host, Oracle::RpcOnce, || {
             format!("host {host} answers call {id}: {entry:?}")
         })?;
-        ensure(entry.runs == 1, "rpc_once", || format!("call {id} runs again: {entry:?}"))?;
-        ensure(entry.ended != Some(Ending::NeverRan), "rpc_never_ran", || {
+        ensure(entry.runs == 1, Oracle::RpcOnce, || format!("call {id} runs again: {entry:?}"))?;
+        ensure(entry.ended != Some(Ending::NeverRan), Oracle::RpcNeverRan, || {
             format!("call {id} runs after its caller was told that it never did: {entry:?}")
         })?;
-        ensure(is_offered, "rpc_removed", || {
+        ensure(is_offered, Oracle::RpcRemoved, || {
             format!("host {host} answers call {id} after it removed the service")
         })
     }
@@ -218,13 +219,13 @@ impl Books {
             Ending::Abandoned => self.calls.abandoned += 1,
         }
 
-        ensure(was_ended.is_none(), "rpc_once", || format!("call {id} ends again: {entry:?}"))?;
+        ensure(was_ended.is_none(), Oracle::RpcOnce, || format!("call {id} ends again: {entry:?}"))?;
         let is_right = match ending {
             Ending::Answered => entry.runs == 1,
             Ending::NeverRan => entry.runs == 0,
             Ending::MayHaveRun | Ending::Abandoned => entry.runs <= 1,
         };
-        ensure(is_right, "rpc_never_ran", || {
+        ensure(is_right, Oracle::RpcNeverRan, || {
             let Entry { from, to, runs, status, .. } = entry;
             format!(
                 "call {id} of host {from} to {to} ends as {ending:?}, having run {runs} times: \
@@ -263,7 +264,7 @@ impl Ticket {
     /// the caller was paused meanwhile.
     pub(crate) fn is_in_time(&self, now: Instant, deadline: Instant, was_paused: bool) {
         let is_late = now > deadline + LATE_MAX;
-        self.ledger.note(ensure(!is_late || was_paused, "rpc_deadline", || {
+        self.ledger.note(ensure(!is_late || was_paused, Oracle::RpcDeadline, || {
             format!("call {} ends at {now:?}, its deadline was {deadline:?}", self.id)
         }));
     }
@@ -301,7 +302,7 @@ impl Pieces {
     /// `number`, and be intact (`is_whole`).
     pub(crate) fn takes(&mut self, of: u64, number: u32, is_whole: bool) {
         let is_next = of == self.of && number == self.taken && number < self.count;
-        self.ledger.note(ensure(is_next && is_whole, "rpc_chunks", || {
+        self.ledger.note(ensure(is_next && is_whole, Oracle::RpcChunks, || {
             format!(
                 "chunk {} of {} of call {} is {number} of call {of}, whole: {is_whole}",
                 self.taken, self.count, self.of
@@ -316,7 +317,7 @@ impl Pieces {
 
     /// Checks that all chunks were received. Call it when the stream has ended without an error.
     pub(crate) fn are_all(&self) {
-        self.ledger.note(ensure(self.taken == self.count, "rpc_chunks", || {
+        self.ledger.note(ensure(self.taken == self.count, Oracle::RpcChunks, || {
             format!("call {} ends well after {} of {} chunks", self.of, self.taken, self.count)
         }));
 
@@ -329,7 +330,7 @@ impl Pieces {
 /// A guard that counts a handler as running on `host` until it is dropped.
 pub(crate) struct Running {
     ledger: Ledger,
-    host: u32,
+    host: HostId,
 }
 
 impl Drop for Running {

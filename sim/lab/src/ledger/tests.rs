@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
 
@@ -116,11 +117,11 @@ fn chunks_that_are_not_those_that_were_sent_are_caught() {
     assert_eq!(short, Some("rpc_chunks"), "the end of the stream is taken for the whole");
 }
 
-const SECOND: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 
 /// Calls `story` and checks the ledger once per second for 30 s. Returns the name of the first
 /// violated oracle. Host 9 counts as unhealthy.
-fn watched(clear_since: Option<u64>, mut story: impl FnMut(&Ledger, u64)) -> Option<&'static str> {
+fn watched(clear_since: Option<SimTime>, mut story: impl FnMut(&Ledger, u64)) -> Option<&'static str> {
     let ledger = Ledger::default();
     let mut seconds = 0..30;
     let found = seconds.find_map(|second| {

@@ -1,20 +1,23 @@
 //! The ledger's checks of open calls: they make progress, they reach the right run (process
 //! lifetime) of the peer, and a leaving peer does not cut them off early.
 
+use std::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag::Members;
 use chinwag_sim::__internals::base::pool::lock;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::checker::{Oracle, Check, ensure};
 
 use super::{Books, Ledger, Ticket};
 
-/// The longest time that an undisturbed call may make no progress, in nanoseconds. It exceeds every
-/// call's timeout, and the time to send the largest bodies back and forth.
-const MOVES_WITHIN: u64 = 10_000_000_000;
-/// The time that open calls get to finish once a node leaves (`drain_timeout`), in nanoseconds.
-const DRAIN_TIMEOUT: u64 = 30_000_000_000;
+/// The longest time that an undisturbed call may make no progress. It exceeds every call's timeout,
+/// and the time to send the largest bodies back and forth.
+const MOVES_WITHIN: Duration = Duration::from_secs(10);
+/// The time that open calls get to finish once a node leaves (`drain_timeout`).
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A logical time, which advances whenever any node changes the epoch that it holds for a node.
 type Moment = u64;
@@ -28,20 +31,20 @@ type HeldSince = (Moment, Option<u64>);
 pub(super) struct Watched {
     /// The ids of the calls that have begun, progressed or ended since the last check.
     touched: Vec<u64>,
-    /// The open, polled calls, as `(true time of the last progress in nanoseconds, call id)`.
-    waiting: BTreeSet<(u64, u64)>,
-    moved: BTreeMap<u64, u64>,
+    /// The open, polled calls, as `(time of the last progress, call id)`.
+    waiting: BTreeSet<(SimTime, u64)>,
+    moved: BTreeMap<u64, SimTime>,
     /// The ids of the open calls that the workload deliberately does not poll.
     unpolled: BTreeSet<u64>,
     /// For each `(observer, subject)`, the history of the subject's epoch in the observer's view.
-    held: BTreeMap<(u32, u32), Vec<HeldSince>>,
+    held: BTreeMap<(HostId, HostId), Vec<HeldSince>>,
     /// The epochs that the current process on each host has had.
-    own: BTreeMap<u32, BTreeSet<u64>>,
+    own: BTreeMap<HostId, BTreeSet<u64>>,
     /// The moment at which each open call began, by call id.
     begun: BTreeMap<u64, Moment>,
     moments: Moment,
-    /// The leaving hosts, each with the true time in nanoseconds at which it began to leave.
-    leaving: BTreeMap<u32, u64>,
+    /// The leaving hosts, each with the true time at which it began to leave.
+    leaving: BTreeMap<HostId, SimTime>,
     /// The ids of the calls that have ended as `ConnectionLost` since the last check.
     lost: Vec<u64>,
 }
@@ -67,7 +70,7 @@ impl Watched {
 
     /// Returns whether, at any time since call `id` began, the view of `from` had `to` with
     /// `epoch`, or did not have `to` at all.
-    fn has_held(&self, id: u64, from: u32, to: u32, epoch: u64) -> bool {
+    fn has_held(&self, id: u64, from: HostId, to: HostId, epoch: u64) -> bool {
         let begun = self.begun.get(&id).copied().unwrap_or(0);
         let history = self.held.get(&(from, to)).map_or(&[][..], Vec::as_slice);
         let Some(first) = history.iter().rposition(|&(since, _)| since <= begun) else {
@@ -82,7 +85,7 @@ impl Watched {
     }
 
     /// Returns whether two epochs of `host` belong to one process.
-    fn is_same_process(&self, host: u32, held: u64, reached: u64) -> bool {
+    fn is_same_process(&self, host: HostId, held: u64, reached: u64) -> bool {
         if held == reached {
             return true;
         }
@@ -95,7 +98,7 @@ impl Watched {
 
 impl Ledger {
     /// Records that the view of `observer` now has `subject` with `epoch`, or not at all if `None`.
-    pub(crate) fn holds(&self, observer: u32, subject: u32, epoch: Option<u64>) {
+    pub(crate) fn holds(&self, observer: HostId, subject: HostId, epoch: Option<u64>) {
         let watched = &mut lock(&self.books).watched;
         let held = watched.held.entry((observer, subject)).or_default();
         let last_epoch = held.last().and_then(|&(_, last)| last);
@@ -113,8 +116,8 @@ impl Ledger {
 
     /// Records the epoch of every member in the current `view` of `observer`. `hosts` is the size
     /// of the cluster.
-    pub(crate) fn sees(&self, observer: u32, hosts: u32, view: &Members) {
-        for subject in 0..hosts {
+    pub(crate) fn sees(&self, observer: HostId, hosts: usize, view: &Members) {
+        for subject in HostId::all(hosts) {
             // A node's own epoch can change too, when it moves past another run of its id.
             let held = if subject == observer { Some(view.local()) } else { view.get(id(subject)) };
             self.holds(observer, subject, held.map(|member| member.epoch.get()));
@@ -131,7 +134,7 @@ impl Ledger {
 
     /// Records that `host` began to leave at true time `since`. `None` records a new process on
     /// `host`.
-    pub(crate) fn leaves(&self, host: u32, since: Option<u64>) {
+    pub(crate) fn leaves(&self, host: HostId, since: Option<SimTime>) {
         let watched = &mut lock(&self.books).watched;
         if let Some(since) = since {
             watched.leaving.insert(host, since);
@@ -141,17 +144,17 @@ impl Ledger {
         }
     }
 
-    /// Returns the first violation at true time `now`, in nanoseconds: one recorded earlier, an
-    /// open call without progress for `MOVES_WITHIN`, or a call that ended as `ConnectionLost`
-    /// within `DRAIN_TIMEOUT` of the start of its callee's leave.
+    /// Returns the first violation at true time `now`: one recorded earlier, an open call without
+    /// progress for `MOVES_WITHIN`, or a call that ended as `ConnectionLost` within `DRAIN_TIMEOUT`
+    /// of the start of its callee's leave.
     ///
     /// The last two apply only to callers whose host `is_well`, and only from `clear_since`, after
     /// which no fault disturbs calls.
     pub(crate) fn watch(
         &self,
-        now: u64,
-        clear_since: Option<u64>,
-        is_well: impl Fn(u32) -> bool,
+        now: SimTime,
+        clear_since: Option<SimTime>,
+        is_well: impl Fn(HostId) -> bool,
     ) -> Check {
         let mut books = lock(&self.books);
         if let Some(violation) = &books.violation {
@@ -176,7 +179,7 @@ impl Ledger {
 
 impl Books {
     /// Records `now` as the last progress of each touched call, and forgets those that have ended.
-    fn take_in(&mut self, now: u64) {
+    fn take_in(&mut self, now: SimTime) {
         let watched = &mut self.watched;
         for id in std::mem::take(&mut watched.touched) {
             if let Some(before) = watched.moved.remove(&id) {
@@ -192,8 +195,12 @@ impl Books {
     }
 
     /// Fails if an open, polled call of a healthy host has made no progress for `MOVES_WITHIN`.
-    fn moves(&self, now: u64, clear_since: u64, is_well: &impl Fn(u32) -> bool) -> Check {
-        let Some(latest) = now.checked_sub(MOVES_WITHIN) else { return Ok(()) };
+    fn moves(&self, now: SimTime, clear_since: SimTime, is_well: &impl Fn(HostId) -> bool) -> Check {
+if now.elapsed() < MOVES_WITHIN {
+return Ok(());
+}
+
+let latest = now - MOVES_WITHIN;
         // Calls that a fault delayed get the full `MOVES_WITHIN` after the fault's effects are
         // over.
         if latest < clear_since {
@@ -203,12 +210,12 @@ impl Books {
         let mut late = self.watched.waiting.range(..(latest, 0)).map(|&(_, id)| id);
         let has_healthy_caller = |id: &u64| self.open.get(id).is_some_and(|&from| is_well(from));
         let stuck = late.find(has_healthy_caller);
-        ensure(stuck.is_none(), "progress", || {
+        ensure(stuck.is_none(), Oracle::Progress, || {
             let id = stuck.unwrap_or_default();
             let entry = self.entries.get(&id);
             format!(
                 "call {id} has not moved for {} s, and no fault was there: {entry:?}",
-                MOVES_WITHIN / 1_000_000_000
+                MOVES_WITHIN.as_secs()
             )
         })
     }
@@ -217,10 +224,10 @@ impl Books {
     /// although the caller is healthy and no fault interfered.
     fn ended_by_leave(
         &self,
-        now: u64,
-        clear_since: u64,
+        now: SimTime,
+        clear_since: SimTime,
         id: u64,
-        is_well: &impl Fn(u32) -> bool,
+        is_well: &impl Fn(HostId) -> bool,
     ) -> Check {
         let Some(entry) = self.entries.get(&id) else {
             return Ok(());
@@ -228,10 +235,10 @@ impl Books {
         let Some(&since) = self.watched.leaving.get(&entry.to) else { return Ok(()) };
 
         let is_early = now < since + DRAIN_TIMEOUT && since >= clear_since && is_well(entry.from);
-        ensure(!is_early || entry.from == entry.to, "leave", || {
+        ensure(!is_early || entry.from == entry.to, Oracle::Leave, || {
             format!(
                 "call {id} ends as `ConnectionLost` {} ms after host {} began to leave: {entry:?}",
-                (now - since) / 1_000_000,
+                now.since(since).as_millis(),
                 entry.to
             )
         })
@@ -243,7 +250,7 @@ impl Books {
         };
 
         let is_held = self.watched.has_held(id, entry.from, entry.to, epoch);
-        ensure(is_held || self.forges, "who_is_reached", || {
+        ensure(is_held || self.forges, Oracle::WhoIsReached, || {
             let held = self.watched.held.get(&(entry.from, entry.to));
             format!(
                 "call {id} of host {} reaches epoch {epoch} of host {}, and its caller held \

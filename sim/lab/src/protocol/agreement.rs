@@ -1,5 +1,9 @@
 //! Queries that compare the nodes' views with each other and with the real membership.
 
+use std::time::Duration;
+
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::Membership;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::checker::agreement::HostView as _;
@@ -27,7 +31,7 @@ impl World {
         self.hosts.iter().filter_map(|host| host.machine.as_ref())
     }
 
-    /// Returns the nanoseconds between the earliest and the latest wall clock of healthy nodes.
+    /// Returns the time between the earliest and the latest wall clock of healthy nodes.
     pub(crate) fn clock_skew(&self) -> u64 {
         let well = self.hosts.iter().filter(|host| host.is_well());
         let walls = well.map(|host| host.clock.read(self.now).wall.as_nanos());
@@ -35,46 +39,45 @@ impl World {
     }
 
     /// Returns how many of the first `observers` nodes have `subject` in their view.
-    pub fn seen_by(&self, observers: u32, subject: u32) -> usize {
+    pub fn seen_by(&self, observers: u32, subject: HostId) -> usize {
         let machines =
             self.hosts[..observers as usize].iter().filter_map(|host| host.machine.as_ref());
         machines.filter(|machine| machine.member(id(subject)).is_some()).count()
     }
 
     /// Returns the indexes of the nodes that are in quarantine now (`docs/protocol.md` §4.16).
-    pub fn quarantined(&self) -> Vec<u32> {
+    pub fn quarantined(&self) -> Vec<HostId> {
         let is_out = |host: &Host| {
             let death = host.machine.as_ref().and_then(|machine| machine.local().death);
             death.is_some_and(|death| death.cause.is_quarantine())
         };
-        (0..self.count()).filter(|&node| is_out(&self.hosts[node as usize])).collect()
+        self.all_hosts().filter(|&node| is_out(&self.hosts[node])).collect()
     }
 
     /// Returns whether all healthy nodes can find each other, through the seeds and the peer
     /// addresses that they know.
     pub fn can_meet(&self) -> bool {
-        let well: Vec<u32> = self.well_views().iter().map(|(node, _)| *node).collect();
-        let known = |observer: u32, subject| {
-            let machine = self.hosts[observer as usize].machine.as_ref()?;
+        let well: Vec<HostId> = self.well_views().iter().map(|(node, _)| *node).collect();
+        let known = |observer: HostId, subject| {
+            let machine = self.hosts[observer].machine.as_ref()?;
             Some(machine.get(id(subject))?.addr)
         };
-        let port = |node: u32| self.hosts[node as usize].port;
+        let port = |node: HostId| self.hosts[node].port;
         can_meet(&self.network.addresses, (&well, self.setup.seeds), port, known)
     }
 }
 
 impl Simulation for World {
     type View = Membership;
-    /// The nanoseconds for which views must stay correct once they have converged. That covers one
-    /// probe round at the worst awareness (local health) score, and a few more rounds of other
-    /// nodes.
-    const STAYS_FOR: u64 = 15_000_000_000;
+    /// The time for which views must stay correct once they have converged. That covers one probe
+    /// round at the worst awareness (local health) score, and a few more rounds of other nodes.
+    const STAYS_FOR: Duration = Duration::from_secs(15);
 
-    fn now(&self) -> u64 {
+    fn now(&self) -> SimTime {
         self.now
     }
 
-    fn run_until(&mut self, until: u64) -> Check {
+    fn run_until(&mut self, until: SimTime) -> Check {
         Self::run_until(self, until)
     }
 
@@ -82,8 +85,8 @@ impl Simulation for World {
         &mut self.oracles
     }
 
-    fn well_views(&self) -> Vec<(u32, &Membership)> {
-        let well = (0..).zip(&self.hosts).filter(|(_, host)| host.is_well());
+    fn well_views(&self) -> Vec<(HostId, &Membership)> {
+        let well = self.all_hosts().zip(&self.hosts).filter(|(_, host)| host.is_well());
         well.filter_map(|(node, host)| Some((node, host.machine.as_ref()?))).collect()
     }
 

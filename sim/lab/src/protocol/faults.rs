@@ -1,11 +1,12 @@
 //! Begins and ends the faults of the plan, and starts and stops processes.
 
+use std::time::Duration;
 use std::sync::Arc;
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc, Timestamp};
 use chinwag_core::membership::{Local, Membership, Metadata};
 use chinwag_core::rng::mix;
-use chinwag_core::time::nanos;
 use chinwag_sim::__internals::base::choices::{Odds, Site};
 use chinwag_sim::__internals::base::trace::record::RecordKind;
 use chinwag_sim::__internals::checker::Check;
@@ -19,8 +20,8 @@ use crate::protocol::host::Payload;
 
 impl World {
     /// Starts a new membership state machine on the host of `node`, unless one runs there.
-    pub(super) fn start(&mut self, node: u32) -> Check {
-        let host = &mut self.hosts[node as usize];
+    pub(super) fn start(&mut self, node: HostId) -> Check {
+        let host = &mut self.hosts[node];
         if host.machine.is_some() {
             return Ok(());
         }
@@ -32,7 +33,7 @@ impl World {
         host.own_version = u64::MAX;
 
         let machine = self.new_machine(node);
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         host.machine = Some(machine);
         let epoch = host.epoch(self.now).get();
         let is_own = host.impostor.is_none();
@@ -49,8 +50,8 @@ impl World {
 
     /// Creates the state machine of the process that starts on the host of `node`, and lets it
     /// begin to join.
-    fn new_machine(&self, node: u32) -> Membership {
-        let host = &self.hosts[node as usize];
+    fn new_machine(&self, node: HostId) -> Membership {
+        let host = &self.hosts[node];
         let now = host.now(self.now);
 
         let mut config = self.setup.config.clone();
@@ -58,7 +59,7 @@ impl World {
             config.cluster = Impostor::CLUSTER.into();
         }
 
-        let data_center = ["eu", "us"][node as usize % 2];
+        let data_center = ["eu", "us"][node.index() % 2];
         let local = Local {
             id: id(host.impostor.map_or(node, |impostor| impostor.id_of(node))),
             epoch: host.epoch(self.now),
@@ -78,23 +79,23 @@ impl World {
         let fault = self.plan.faults[number].fault.clone();
         let at = self.now;
         self.oracles.note(at, || format!("begins: {fault:?}"));
-        self.trace.record(at, fault.node(), || fault.record(number));
+        self.trace.record(at, fault.host(), || fault.record(number));
         self.oracles.deaths.fault(&self.plan.faults[number], self.plan.is_mild());
 
         self.network.begin(number, &fault);
         if let Fault::Flap { every, .. } = fault {
-            self.queue.push(at + nanos(every).max(1), WorldEvent::Flap(number));
+            self.queue.push(at + every.max(Duration::from_nanos(1)), WorldEvent::Flap(number));
         }
 
-        let Some(node) = fault.node() else { return Ok(()) };
-        let host = &mut self.hosts[node as usize];
+        let Some(node) = fault.host() else { return Ok(()) };
+        let host = &mut self.hosts[node];
         let has_clock_changed = host.conditions.begin(&fault, &mut host.clock, at);
         if has_clock_changed {
             self.record_clock(node);
             self.rearm(node);
         }
 
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         let is_up = host.machine.is_some();
         match fault {
             Fault::FullPause(_) => self.rearm(node),
@@ -127,16 +128,16 @@ impl World {
 
     /// Crashes the process of `node` now. With `is_off`, its host goes down too, and so neither
     /// closes nor refuses connections.
-    pub fn crash(&mut self, node: u32, is_off: bool) {
-        self.hosts[node as usize].is_off = is_off;
+    pub fn crash(&mut self, node: HostId, is_off: bool) {
+        self.hosts[node].is_off = is_off;
         self.oracles.deaths.is(node, Truth::Down(self.now));
         self.stop(node, "crash");
     }
 
     /// Ends the process on the host of `node`, even an impostor. `why` goes into the trace.
-    fn stop(&mut self, node: u32, why: &str) {
+    fn stop(&mut self, node: HostId, why: &str) {
         self.close_connections(node);
-        self.hosts[node as usize].stop();
+        self.hosts[node].stop();
         self.timers.clear(node);
         self.trace.record(self.now, node, || RecordKind::Stop { why: why.into() });
     }
@@ -149,7 +150,7 @@ impl World {
         };
         if self.now < until {
             self.network.flap(number);
-            self.queue.push(self.now + nanos(every).max(1), WorldEvent::Flap(number));
+            self.queue.push(self.now + every.max(Duration::from_nanos(1)), WorldEvent::Flap(number));
         }
     }
 
@@ -158,11 +159,11 @@ impl World {
         let fault = self.plan.faults[number].fault.clone();
         let at = self.now;
         self.oracles.note(at, || format!("ends: {fault:?}"));
-        self.trace.record(at, fault.node(), || RecordKind::end(number));
+        self.trace.record(at, fault.host(), || RecordKind::end(number));
         self.network.end(number);
 
-        let Some(node) = fault.node() else { return Ok(()) };
-        let host = &mut self.hosts[node as usize];
+        let Some(node) = fault.host() else { return Ok(()) };
+        let host = &mut self.hosts[node];
         let has_crashed = host.crashed_by == Some(number);
         let has_clock_changed = host.conditions.end(&fault, &mut host.clock, at);
         if has_clock_changed {
@@ -186,12 +187,12 @@ impl World {
 
     /// Restarts the crashed process of `node` with the port and clock that `how` gives. Stops an
     /// impostor on its host first.
-    fn come_back(&mut self, node: u32, how: Return) -> Check {
-        if self.hosts[node as usize].impostor.is_some() {
+    fn come_back(&mut self, node: HostId, how: Return) -> Check {
+        if self.hosts[node].impostor.is_some() {
             self.stop(node, "not its own process");
         }
 
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         host.crashed_by = None;
         host.port += u16::from(how.moves);
         host.clock.step(-how.behind_ms);
@@ -206,8 +207,8 @@ impl World {
     /// Executes the user command that fault `number` stands for: leave, set metadata or broadcast.
     fn command(&mut self, number: usize) -> Check {
         let fault = self.plan.faults[number].fault.clone();
-        let Some(node) = fault.node() else { return Ok(()) };
-        let host = &mut self.hosts[node as usize];
+        let Some(node) = fault.host() else { return Ok(()) };
+        let host = &mut self.hosts[node];
         let now = host.now(self.now);
         if host.impostor.is_some() {
             return Ok(());
@@ -237,12 +238,12 @@ impl World {
 
     /// Resumes `node` after a pause, unless another pause is active. A random choice decides
     /// whether it first handles its timers or its queued payloads.
-    fn resume(&mut self, node: u32) -> Check {
-        if self.hosts[node as usize].conditions.is_paused() {
+    fn resume(&mut self, node: HostId) -> Check {
+        if self.hosts[node].conditions.is_paused() {
             return Ok(());
         }
 
-        let nth = self.hosts[node as usize].wakes;
+        let nth = self.hosts[node].wakes;
         let reads_first = self.choose(Site::ReadFirst, node, nth, Odds::chance(500_000)) > 0;
         if reads_first {
             self.read_inbox(node)?;
@@ -251,14 +252,14 @@ impl World {
         self.input(node, Membership::handle_timeout);
         self.settle(node)?;
 
-        for number in std::mem::take(&mut self.hosts[node as usize].commands) {
+        for number in std::mem::take(&mut self.hosts[node].commands) {
             self.command(number)?;
         }
         self.read_inbox(node)
     }
 
-    fn unblock(&mut self, node: u32) -> Check {
-        let host = &mut self.hosts[node as usize];
+    fn unblock(&mut self, node: HostId) -> Check {
+        let host = &mut self.hosts[node];
         if host.conditions.is_blocked() {
             return Ok(());
         }
@@ -269,16 +270,16 @@ impl World {
         self.read_inbox(node)
     }
 
-    fn read_inbox(&mut self, node: u32) -> Check {
-        if !self.hosts[node as usize].conditions.can_read() {
+    fn read_inbox(&mut self, node: HostId) -> Check {
+        if !self.hosts[node].conditions.can_read() {
             return Ok(());
         }
-        if self.hosts[node as usize].conditions.read_interval().is_some() {
+        if self.hosts[node].conditions.read_interval().is_some() {
             self.read_later(node);
             return Ok(());
         }
 
-        for payload in self.hosts[node as usize].take_inbox() {
+        for payload in self.hosts[node].take_inbox() {
             self.receive(node, &payload)?;
             self.spares.give(payload);
         }
@@ -287,8 +288,8 @@ impl World {
 
     /// Queues `payload` in the inbox of `node`, which cannot read it now. A datagram is dropped if
     /// the inbox is full.
-    pub(super) fn hold(&mut self, node: u32, payload: Box<Payload>) {
-        let host = &mut self.hosts[node as usize];
+    pub(super) fn hold(&mut self, node: HostId, payload: Box<Payload>) {
+        let host = &mut self.hosts[node];
         let is_slow = host.conditions.read_interval().is_some();
         let from = payload.from;
         let number = payload.number;
@@ -303,8 +304,8 @@ impl World {
     }
 
     /// Schedules the next read of the slow reader `node`, if a payload waits and none is scheduled.
-    fn read_later(&mut self, node: u32) {
-        let host = &mut self.hosts[node as usize];
+    fn read_later(&mut self, node: HostId) {
+        let host = &mut self.hosts[node];
         let Some(every) = host.conditions.read_interval() else { return };
         if !host.has_waiting() || host.is_reading {
             return;
@@ -314,8 +315,8 @@ impl World {
         self.queue.push(self.now + every, WorldEvent::Read(node));
     }
 
-    pub(super) fn read_one(&mut self, node: u32) -> Check {
-        let host = &mut self.hosts[node as usize];
+    pub(super) fn read_one(&mut self, node: HostId) -> Check {
+        let host = &mut self.hosts[node];
         host.is_reading = false;
         if !host.conditions.can_read() {
             return Ok(());

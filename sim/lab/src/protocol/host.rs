@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::clock::{SharedHlc, Timestamp};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Destination, Membership, Plane, StreamPeer, Transmit};
@@ -21,13 +23,13 @@ const SPARE_LEN_MAX: usize = 2_048;
 /// A datagram or stream message that is in flight or waiting to be read.
 #[derive(Clone, Debug)]
 pub(crate) struct Payload {
-    pub(crate) from: u32,
+    pub(crate) from: HostId,
     /// The sender's `Host::generation` (start count) when it sent the payload.
     pub(crate) generation: u32,
     /// The sender, as a connection's hello would name it. For a datagram only the address is used.
     pub(crate) peer: StreamPeer,
     pub(crate) transmit: Transmit,
-    pub(crate) sent_at: u64,
+    pub(crate) sent_at: SimTime,
     /// The payload's id in the trace. Duplicates of a datagram share it.
     pub(crate) number: u64,
     pub(crate) bytes: Vec<u8>,
@@ -44,13 +46,13 @@ impl Spares {
     /// Returns a pooled or new payload with empty `bytes`. Its other fields are stale.
     pub(crate) fn take(&mut self) -> Box<Payload> {
         self.0.pop().unwrap_or_else(|| {
-            let addr = first_addr(0);
+            let addr = first_addr(HostId::new(0));
             Box::new(Payload {
-                from: 0,
+                from: HostId::new(0),
                 generation: 0,
                 peer: StreamPeer { id: NodeId::new(0), epoch: Epoch::default(), addr },
                 transmit: Transmit::new(Destination::new(addr, None), Plane::Datagram),
-                sent_at: 0,
+                sent_at: SimTime::ZERO,
                 number: 0,
                 bytes: Vec::new(),
                 digest: 0,
@@ -75,7 +77,7 @@ pub(crate) struct Host {
     pub(crate) clock: HostClock,
     /// The number of times that a process has started on this host.
     pub(crate) generation: u32,
-    pub(crate) started_at: u64,
+    pub(crate) started_at: SimTime,
     pub(crate) port: u16,
     pub(crate) conditions: Conditions,
     /// Whether the next read of a slow reader is already scheduled.
@@ -107,7 +109,7 @@ impl Host {
             hlc: Arc::new(SharedHlc::new(chinwag_core::clock::DRIFT_MAX_DEFAULT)),
             clock: HostClock::right(),
             generation: 0,
-            started_at: 0,
+            started_at: SimTime::ZERO,
             port: FIRST_PORT,
             conditions: Conditions::default(),
             is_reading: false,
@@ -135,12 +137,12 @@ impl Host {
         self.commands.clear();
     }
 
-    pub(crate) fn now(&self, at: u64) -> Now {
+    pub(crate) fn now(&self, at: SimTime) -> Now {
         self.clock.read(at)
     }
 
     /// Returns the epoch of a process that starts at true time `at`, by this host's wall clock.
-    pub(crate) fn epoch(&self, at: u64) -> Epoch {
+    pub(crate) fn epoch(&self, at: SimTime) -> Epoch {
         Epoch::at(self.now(at).wall)
     }
 
@@ -197,6 +199,6 @@ impl Host {
 }
 
 /// Returns the address at which `node` first starts.
-pub(crate) fn first_addr(node: u32) -> SocketAddr {
+pub(crate) fn first_addr(node: HostId) -> SocketAddr {
     addr(node, FIRST_PORT)
 }

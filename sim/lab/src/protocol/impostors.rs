@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::fault::Impostor;
@@ -14,9 +15,9 @@ use crate::protocol::host::Payload;
 
 impl World {
     /// Starts the impostor of `fault`, if it has one, in place of `node`, which has just crashed.
-    pub(super) fn put_in(&mut self, node: u32, fault: &Fault) -> Check {
+    pub(super) fn put_in(&mut self, node: HostId, fault: &Fault) -> Check {
         let Some(impostor) = fault.puts_in() else { return Ok(()) };
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         host.impostor = Some(impostor);
         host.hlc = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
 
@@ -28,12 +29,12 @@ impl World {
     /// Returns whether the process on the host of `node` rejects the connection of this stream
     /// payload: the hello is from another cluster, or meant for another node id. Reports a foreign
     /// cluster to the state machine.
-    pub(super) fn turns_away(&mut self, node: u32, payload: &Payload) -> bool {
-        let is_foreign = |host: u32| self.hosts[host as usize].impostor == Some(Impostor::Foreign);
+    pub(super) fn turns_away(&mut self, node: HostId, payload: &Payload) -> bool {
+        let is_foreign = |host: HostId| self.hosts[host].impostor == Some(Impostor::Foreign);
         let is_sender_foreign = is_foreign(payload.from);
         let is_receiver_foreign = is_foreign(node);
 
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return false };
 

@@ -1,11 +1,12 @@
 //! The simulated kernels. A kernel closes the connections of an ended process and refuses new ones.
 //! It does neither for a paused process (`docs/protocol.md` §4.15).
 
+use std::time::Duration;
 use std::net::SocketAddr;
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::membership::{Dialed, Membership, StreamEnd, StreamPeer};
 use chinwag_core::time::Now;
-use chinwag_core::time::nanos;
 use chinwag_sim::__internals::base::choices::Site;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::checker::views::id;
@@ -14,10 +15,10 @@ use chinwag_sim::__internals::network::LATENCY_MIN;
 
 use super::{World, WorldEvent};
 
-/// Nanoseconds after which an unanswered dial fails, as in the driver.
-const DIAL_TIMEOUT: u64 = 1_500_000_000;
-/// Nanoseconds after which a notice to a paused or blocked process is retried.
-const LATER: u64 = 20_000_000;
+/// The time after which an unanswered dial fails, as in the driver.
+const DIAL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The time after which a notice to a paused or blocked process is retried.
+const LATER: Duration = Duration::from_millis(20);
 
 /// A notification from the kernel to a node about one of its connections.
 #[derive(Clone, Copy, Debug)]
@@ -42,19 +43,19 @@ impl Notice {
 
 impl World {
     /// Performs the dials that the state machine of `node` requests, and schedules their results.
-    pub(super) fn dial_wanted(&mut self, node: u32) {
-        while let Some(machine) = &mut self.hosts[node as usize].machine
+    pub(super) fn dial_wanted(&mut self, node: HostId) {
+        while let Some(machine) = &mut self.hosts[node].machine
             && let Some(addr) = machine.poll_dial()
         {
             let dialed = self.dial(node, addr);
             let takes =
-                if dialed == Dialed::Failed { DIAL_TIMEOUT } else { 2 * nanos(LATENCY_MIN) };
+                if dialed == Dialed::Failed { DIAL_TIMEOUT } else { 2 * LATENCY_MIN };
             self.notify(node, takes, Notice::Dialed(addr, dialed));
         }
     }
 
     /// Returns the result of a dial from `node` to the address `to`, under the current faults.
-    fn dial(&mut self, node: u32, to: SocketAddr) -> Dialed {
+    fn dial(&mut self, node: HostId, to: SocketAddr) -> Dialed {
         let Some(there) = self.network.addresses.host_at(self.now, to) else {
             return Dialed::Failed;
         };
@@ -66,7 +67,7 @@ impl World {
         }
 
         // A host that is down or unreachable sends no answer, so the dial times out.
-        let host = &self.hosts[there as usize];
+        let host = &self.hosts[there];
         let is_up = host.listens_on(to.port());
         let is_opening = true;
         if host.is_off || self.network.stops_stream(node, there, is_opening) {
@@ -81,8 +82,8 @@ impl World {
 
     /// Schedules a lost-connection notice for each peer connected to `node`, whose process is
     /// ending. Peers get none if the host is down too.
-    pub(super) fn close_connections(&mut self, node: u32) {
-        for other in 0..self.count() {
+    pub(super) fn close_connections(&mut self, node: HostId) {
+        for other in self.all_hosts() {
             if other != node && self.are_connected(node, other) {
                 self.end_connection(node, other, Notice::Closed);
             }
@@ -91,23 +92,23 @@ impl World {
 
     /// Returns whether `other` runs, and either node keeps a lifeline (idle connection) to the
     /// other.
-    fn are_connected(&self, node: u32, other: u32) -> bool {
-        let keeps = |one: u32, other: u32| {
-            let Some(machine) = &self.hosts[one as usize].machine else { return false };
+    fn are_connected(&self, node: HostId, other: HostId) -> bool {
+        let keeps = |one: HostId, other: HostId| {
+            let Some(machine) = &self.hosts[one].machine else { return false };
             machine.lifelines().iter().any(|to| to.id == Some(id(other)))
         };
-        self.hosts[other as usize].machine.is_some() && (keeps(node, other) || keeps(other, node))
+        self.hosts[other].machine.is_some() && (keeps(node, other) || keeps(other, node))
     }
 
     /// Resets the connection that `other` has to `node`.
-    pub(super) fn break_connection(&mut self, node: u32, other: u32) {
+    pub(super) fn break_connection(&mut self, node: HostId, other: HostId) {
         self.end_connection(node, other, Notice::Lost);
     }
 
     /// Schedules the `notice` to `other` that its connection to `node` has ended, unless the host
     /// of `node` is down or the path is cut.
-    fn end_connection(&mut self, node: u32, other: u32, notice: fn(StreamPeer) -> Notice) {
-        let host = &self.hosts[node as usize];
+    fn end_connection(&mut self, node: HostId, other: HostId, notice: fn(StreamPeer) -> Notice) {
+        let host = &self.hosts[node];
         let Some(machine) = &host.machine else { return };
         let is_opening = false;
         if host.is_off || self.network.is_stream_cut(node, other, is_opening) {
@@ -117,18 +118,18 @@ impl World {
         let addr = self.network.addresses.home(node, host.port);
         let local = machine.local();
         let peer = StreamPeer { id: local.id, epoch: local.epoch, addr };
-        self.notify(other, nanos(LATENCY_MIN), notice(peer));
+        self.notify(other, LATENCY_MIN, notice(peer));
     }
 
-    fn notify(&mut self, node: u32, takes: u64, said: Notice) {
-        let generation = self.hosts[node as usize].generation;
+    fn notify(&mut self, node: HostId, takes: Duration, said: Notice) {
+        let generation = self.hosts[node].generation;
         self.queue.push(self.now + takes, WorldEvent::Notice(node, generation, Box::new(said)));
     }
 
     /// Delivers the notice `said` to `node`. Drops it if process number `generation` has ended, and
     /// retries later if the process cannot read.
-    pub(super) fn take_notice(&mut self, node: u32, generation: u32, said: Box<Notice>) -> Check {
-        let host = &self.hosts[node as usize];
+    pub(super) fn take_notice(&mut self, node: HostId, generation: u32, said: Box<Notice>) -> Check {
+        let host = &self.hosts[node];
         if host.generation != generation || host.machine.is_none() {
             return Ok(());
         }
@@ -143,8 +144,8 @@ impl World {
 
     /// Decides at random whether the host of the crashing `node` goes down too, and so refuses no
     /// connections.
-    pub(super) fn loses_power(&mut self, node: u32) -> bool {
-        let nth = self.hosts[node as usize].generation;
+    pub(super) fn loses_power(&mut self, node: HostId) -> bool {
+        let nth = self.hosts[node].generation;
         self.choose(Site::PowerCut, node, nth, POWER_CUT) > 0
     }
 }

@@ -10,6 +10,10 @@ mod mutation;
 mod names;
 mod node;
 
+use std::time::Duration;
+
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::clock::DRIFT_MAX_DEFAULT;
 use chinwag_core::membership::{Config, Destination, Membership, Plane};
 use chinwag_core::time::Now;
@@ -30,12 +34,12 @@ use crate::checker::mutant::{Mutant, Mutation, oracles_with};
 use crate::checker::suspicions::Suspicions;
 use crate::timers::Timers;
 
-/// Nanoseconds after which an undeliverable stream payload fails, like a dial or write timeout.
-const STREAM_TIMEOUT: u64 = 3_000_000_000;
-/// Nanoseconds after which a blocked stream payload is retried.
-const STREAM_RETRY: u64 = 200_000_000;
-/// Nanoseconds after which a proxy resets a connection that carries data to a host that is down.
-const PROXY_RESETS_AFTER: u64 = 5_000_000;
+/// The time after which an undeliverable stream payload fails, like a dial or write timeout.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time after which a blocked stream payload is retried.
+const STREAM_RETRY: Duration = Duration::from_millis(200);
+/// The time after which a proxy resets a connection that carries data to a host that is down.
+const PROXY_RESETS_AFTER: Duration = Duration::from_millis(5);
 /// Limits how often the oracles compare a node's whole snapshot: once in `(nodes /
 /// SNAPSHOT_EVERY_UP_TO)²` view changes, and at every change in small clusters.
 const SNAPSHOT_EVERY_UP_TO: usize = 16;
@@ -49,8 +53,8 @@ pub struct Setup {
     pub seeds: usize,
     /// The configuration of each node.
     pub config: Config,
-    /// Nanoseconds between one node's start and the next's.
-    pub start_every: u64,
+    /// The time between one node's start and the next's.
+    pub start_every: Duration,
     /// The number of most recent log lines of the run to keep, or 0 for none.
     pub story_lines: usize,
     /// Whether the oracles (the checks that every run must pass) are enabled.
@@ -59,7 +63,7 @@ pub struct Setup {
     pub traces: bool,
     /// The nodes that never start, because a failure reproduces without them. The other nodes keep
     /// their indexes, and so their random choices.
-    pub absent: Vec<u32>,
+    pub absent: Vec<HostId>,
     /// A defect to inject, to show that the oracles detect it.
     pub mutant: Option<Mutant>,
 }
@@ -71,7 +75,7 @@ impl Default for Setup {
             nodes: 5,
             seeds: SEEDS as usize,
             config: Config::lan(),
-            start_every: 10_000_000,
+            start_every: Duration::from_millis(10),
             story_lines: 0,
             checks: true,
             traces: false,
@@ -84,7 +88,7 @@ impl Default for Setup {
 impl Setup {
     /// Returns a setup for measurements: the nodes start 1 ms apart, and the oracles are off.
     pub fn unchecked(nodes: usize, config: Config) -> Self {
-        Self { nodes, config, start_every: 1_000_000, checks: false, ..Self::default() }
+        Self { nodes, config, start_every: Duration::from_millis(1), checks: false, ..Self::default() }
     }
 }
 
@@ -92,23 +96,23 @@ impl Setup {
 #[derive(Debug)]
 enum WorldEvent {
     Arrive(Box<Payload>),
-    Start(u32),
+    Start(HostId),
     Begin(usize),
     End(usize),
     Flap(usize),
-    Read(u32),
+    Read(HostId),
     StreamFailed(Box<StreamFailed>),
     ProxyGivesUp(Box<Payload>),
     /// A kernel notice arrives: the node, its start count (`Host::generation`), and the notice.
-    Notice(u32, u32, Box<kernel::Notice>),
+    Notice(HostId, u32, Box<kernel::Notice>),
     /// A slow look-up of the seeds is answered: the node, and its start count.
-    Seeds(u32, u32),
+    Seeds(HostId, u32),
 }
 
 /// A notification to the sender of a stream payload that the delivery has failed.
 #[derive(Debug)]
 struct StreamFailed {
-    node: u32,
+    node: HostId,
     generation: u32,
     to: Destination,
     /// Whether the connection was refused: the host is up, but no process listens.
@@ -119,11 +123,11 @@ struct StreamFailed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeclaredDeath {
     /// The time of the declaration, in nanoseconds of true time.
-    pub at: u64,
+    pub at: SimTime,
     /// The index of the node that declared the death.
-    pub observer: u32,
+    pub observer: HostId,
     /// The index of the node that was declared dead.
-    pub subject: u32,
+    pub subject: HostId,
     /// The epoch and the incarnation in which the subject was declared dead.
     pub life: (u64, u32),
 }
@@ -133,7 +137,7 @@ pub struct World {
     setup: Setup,
     plan: Plan,
     pub(crate) choices: Box<dyn Choices>,
-    now: u64,
+    now: SimTime,
     queue: Queue<WorldEvent>,
     timers: Timers,
     spares: Spares,
@@ -154,7 +158,7 @@ pub struct World {
     carried: u64,
     seed: u64,
     /// The nodes that the events of the current step were about. Their records are checked next.
-    reported: Vec<u32>,
+    reported: Vec<HostId>,
     /// The declared deaths, or `None` until `record_deaths` is called.
     declared_deaths: Option<Vec<DeclaredDeath>>,
 }
@@ -183,7 +187,7 @@ impl World {
             trace: Trace::new(setup.traces),
             carried: 0,
             suspicions: Suspicions::new(&setup.config, plan.forges()),
-            now: 0,
+            now: SimTime::ZERO,
             seed,
             reported: Vec::new(),
             declared_deaths: None,
@@ -193,35 +197,35 @@ impl World {
         };
         world.oracles.views.set_forges(world.plan.forges());
 
-        for node in (0..world.count()).filter(|node| !world.setup.absent.contains(node)) {
-            let at = u64::from(node) * world.setup.start_every.max(1);
+        for node in world.all_hosts().filter(|node| !world.setup.absent.contains(node)) {
+            let at = SimTime::after(node.get() * world.setup.start_every.max(Duration::from_nanos(1)));
             world.queue.push(at, WorldEvent::Start(node));
         }
 
         for (number, timed) in world.plan.faults.iter().enumerate() {
-            if let Some(node) = timed.fault.node() {
-                world.network.install(&timed.fault, &mut world.hosts[node as usize].clock);
+            if let Some(node) = timed.fault.host() {
+                world.network.install(&timed.fault, &mut world.hosts[node].clock);
             }
             world.queue.push(timed.at, WorldEvent::Begin(number));
-            if timed.until != u64::MAX {
+            if timed.until != SimTime::NEVER {
                 world.queue.push(timed.until, WorldEvent::End(number));
             }
         }
         world
     }
 
-    fn count(&self) -> u32 {
-        u32::try_from(self.hosts.len()).expect("nodes are counted in 32 bits")
+fn all_hosts(&self) -> impl ExactSizeIterator<Item = HostId> + use<> {
+HostId::all(self.hosts.len())
     }
 
-    /// Handles all events up to and including true (simulator) time `until`, in nanoseconds.
+    /// Handles all events up to and including true (simulator) time `until`.
     ///
     /// # Errors
     /// The first violation. The world stops at the time of it.
-    pub fn run_until(&mut self, until: u64) -> Check {
+    pub fn run_until(&mut self, until: SimTime) -> Check {
         loop {
             // Timers and queued events share one order: by time, and then by sequence number.
-            let queued = self.queue.next().unwrap_or((u64::MAX, u64::MAX));
+            let queued = self.queue.next().unwrap_or((SimTime::NEVER, u64::MAX));
             match self.timers.next() {
                 Some((at, order, node)) if at <= until && (at, order) < queued => {
                     self.now = at;
@@ -270,7 +274,7 @@ impl World {
     /// Reports a failed stream payload to its sender, unless that process has ended or is paused.
     fn report_stream_failure(&mut self, failed: &StreamFailed) -> Check {
         let StreamFailed { node, generation, to, is_refused } = *failed;
-        let host = &self.hosts[node as usize];
+        let host = &self.hosts[node];
         if host.generation != generation || host.conditions.is_paused() {
             return Ok(());
         }
@@ -286,8 +290,8 @@ impl World {
 
     /// Calls `handle` on the state machine of `node`, with that node's time. Returns `false` if no
     /// process runs there.
-    fn input(&mut self, node: u32, handle: impl FnOnce(&mut Membership, Now)) -> bool {
-        let host = &mut self.hosts[node as usize];
+    fn input(&mut self, node: HostId, handle: impl FnOnce(&mut Membership, Now)) -> bool {
+        let host = &mut self.hosts[node];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return false };
         self.tally.events += 1;
@@ -296,7 +300,7 @@ impl World {
     }
 
     /// Calls `handle` on the state machine of `node`, if one runs, and then drains its output.
-    fn feed(&mut self, node: u32, handle: impl FnOnce(&mut Membership, Now)) -> Check {
+    fn feed(&mut self, node: HostId, handle: impl FnOnce(&mut Membership, Now)) -> Check {
         if self.input(node, handle) { self.settle(node).map(drop) } else { Ok(()) }
     }
 
@@ -309,7 +313,7 @@ impl World {
         match (payload.transmit.plane, node) {
             (Plane::Stream, Some(node)) => self.arrive_on_stream(node, payload),
             (Plane::Stream, None) => self.fail_stream(&payload),
-            (Plane::Datagram, Some(node)) if self.hosts[node as usize].listens_on(to.port()) => {
+            (Plane::Datagram, Some(node)) if self.hosts[node].listens_on(to.port()) => {
                 self.deliver(node, payload)
             }
             (Plane::Datagram, _) => {
@@ -320,7 +324,7 @@ impl World {
     }
 
     /// Handles a stream payload for the host of `node`.
-    fn arrive_on_stream(&mut self, node: u32, payload: Box<Payload>) -> Check {
+    fn arrive_on_stream(&mut self, node: HostId, payload: Box<Payload>) -> Check {
         if self.network.refuses(payload.from, node) {
             return self.fail_stream(&payload);
         }
@@ -328,14 +332,14 @@ impl World {
         // At this level, each payload counts as an attempt to open a connection.
         let is_opening = true;
         if self.network.stops_stream(payload.from, node, is_opening) {
-            if self.now - payload.sent_at >= STREAM_TIMEOUT {
+            if self.now.since(payload.sent_at) >= STREAM_TIMEOUT {
                 return self.fail_stream(&payload);
             }
             self.queue.push(self.now + STREAM_RETRY, WorldEvent::Arrive(payload));
             return Ok(());
         }
 
-        if self.hosts[node as usize].listens_on(payload.transmit.to.addr.port()) {
+        if self.hosts[node].listens_on(payload.transmit.to.addr.port()) {
             if self.is_broken(node, &payload) || self.turns_away(node, &payload) {
                 return self.fail_stream(&payload);
             }
@@ -349,13 +353,13 @@ impl World {
         }
 
         // The host refuses the connection, unless it is down too.
-        let is_refused = !self.hosts[node as usize].is_off;
+        let is_refused = !self.hosts[node].is_off;
         self.fail_stream_as(&payload, is_refused)
     }
 
     /// Passes `payload` to the process of `node`, or to its inbox if the process cannot read now.
-    fn deliver(&mut self, node: u32, payload: Box<Payload>) -> Check {
-        if !self.hosts[node as usize].reads_at_once() {
+    fn deliver(&mut self, node: HostId, payload: Box<Payload>) -> Check {
+        if !self.hosts[node].reads_at_once() {
             self.hold(node, payload);
             return Ok(());
         }
@@ -365,9 +369,8 @@ impl World {
         checked
     }
 
-    /// Returns the true time: nanoseconds since the simulation began, free of any host's clock
-    /// error.
-    pub const fn now(&self) -> u64 {
+    /// Returns the true time: the time since the simulation began, free of any host's clock error.
+    pub const fn now(&self) -> SimTime {
         self.now
     }
 
@@ -391,14 +394,14 @@ impl World {
         self.declared_deaths.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    fn choose(&mut self, site: Site, node: u32, nth: u32, odds: Odds) -> u32 {
-        self.choices.choose(Key { site, who: node, whom: 0, nth }, odds)
+    fn choose(&mut self, site: Site, node: HostId, nth: u32, odds: Odds) -> u32 {
+        self.choices.choose(Key { site, who: node.get(), whom: 0, nth }, odds)
     }
 
     fn seeds(&self) -> Vec<std::net::SocketAddr> {
-        (0..self.count())
+        self.all_hosts()
             .take(self.setup.seeds)
-            .map(|node| self.network.addresses.home(node, FIRST_PORT))
+            .map(|node| self.network.addresses.home(HostId::new(node.get()), FIRST_PORT))
             .collect()
     }
 
@@ -407,8 +410,8 @@ impl World {
         self.trace.record(self.now, payload.from, || RecordKind::lost(peer, payload.number, why));
     }
 
-    fn record_clock(&mut self, node: u32) {
-        let clock = &self.hosts[node as usize].clock;
+    fn record_clock(&mut self, node: HostId) {
+        let clock = &self.hosts[node].clock;
         self.trace.record(self.now, node, || RecordKind::clock(clock, self.now));
     }
 }

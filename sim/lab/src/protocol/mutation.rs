@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Plane, Transmit};
 use chinwag_core::wire::datagram::STAMP_AT;
@@ -13,8 +15,8 @@ impl Mutation {
     /// Returns `None` if the defect drops the payload.
     pub(crate) fn input<'a>(
         &self,
-        node: u32,
-        now: u64,
+        node: HostId,
+        now: SimTime,
         from: NodeId,
         bytes: &'a [u8],
     ) -> Option<Cow<'a, [u8]>> {
@@ -34,8 +36,8 @@ impl Mutation {
     /// `None` if the payload goes out unchanged.
     pub(crate) fn output(
         &mut self,
-        node: u32,
-        now: u64,
+        node: HostId,
+        now: SimTime,
         transmit: Transmit,
         bytes: &[u8],
     ) -> Option<Vec<Vec<u8>>> {
@@ -69,7 +71,7 @@ impl Mutation {
     }
 
     /// Returns the awareness (local health) `score` of `node`, as altered by its injected defect.
-    pub(crate) fn awareness(&self, node: u32, now: u64, score: u8) -> u8 {
+    pub(crate) fn awareness(&self, node: HostId, now: SimTime, score: u8) -> u8 {
         if self.has(node, now, Defect::Despairs) { u8::MAX } else { score }
     }
 }

@@ -1,6 +1,8 @@
 //! Simulated look-ups of the seeds' addresses.
 
-use chinwag_core::time::nanos;
+use std::time::Duration;
+
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::fault::Answers;
 
@@ -8,9 +10,9 @@ use super::{World, WorldEvent};
 
 impl World {
     /// Answers the seed look-up of `node`: at once, later or never, as its active faults decide.
-    pub(super) fn look_up(&mut self, node: u32) {
+    pub(super) fn look_up(&mut self, node: HostId) {
         let names = self.seeds();
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         let (fails, answers) = self.network.look_up(&mut host.conditions);
 
         let asked = match answers {
@@ -18,7 +20,7 @@ impl World {
             Some(Answers::Never) => return,
             Some(Answers::Slow(after)) => {
                 let answer = WorldEvent::Seeds(node, host.generation);
-                return self.queue.push(self.now + nanos(after), answer);
+                return self.queue.push(self.now + after, answer);
             }
             // These faults replace the whole list of seed addresses with the answer for a single
             // name, so resolve only the first name.
@@ -35,14 +37,14 @@ impl World {
 
     /// Delivers the result of a slow look-up to `node`, unless process number `generation` has
     /// ended.
-    pub(super) fn seeds_come(&mut self, node: u32, generation: u32) -> Check {
-        let host = &self.hosts[node as usize];
+    pub(super) fn seeds_come(&mut self, node: HostId, generation: u32) -> Check {
+        let host = &self.hosts[node];
         if host.generation != generation || host.machine.is_none() {
             return Ok(());
         }
         if host.conditions.is_paused() {
             // Retry until the process resumes.
-            self.queue.push(self.now + 100_000_000, WorldEvent::Seeds(node, generation));
+            self.queue.push(self.now + Duration::from_millis(100), WorldEvent::Seeds(node, generation));
             return Ok(());
         }
 

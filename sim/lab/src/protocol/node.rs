@@ -1,8 +1,12 @@
 //! Drives one state machine: gives it input, drains its output, and passes both to the oracles.
 
+use std::time::Duration;
+
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{Event, Membership, Plane, Stats, StreamPeer};
+use chinwag_core::time::nanos;
 use chinwag_core::time::{Instant, Now, WallTime};
 use chinwag_core::wire::datagram::STAMP_AT;
 use chinwag_sim::__internals::base::choices::{Odds, Site};
@@ -31,7 +35,7 @@ pub(super) struct Settled {
 impl World {
     /// Passes `payload` to the state machine of `node`, checks how it was handled, and drains the
     /// output.
-    pub(super) fn receive(&mut self, node: u32, payload: &Payload) -> Check {
+    pub(super) fn receive(&mut self, node: HostId, payload: &Payload) -> Check {
         let Payload { transmit, peer, bytes, .. } = payload;
         let what = 5 << 32 | u64::from(transmit.plane == Plane::Stream) << 31 | u64::from(node);
         self.hash.add(self.now, what, payload.digest ^ u64::from(payload.from));
@@ -41,7 +45,7 @@ impl World {
         let Some(bytes) = &self.mutation.input(node, self.now, peer.id, bytes) else {
             return Ok(());
         };
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return Ok(()) };
 
@@ -61,7 +65,7 @@ impl World {
                 let receipt = Receipt {
                     stamp,
                     wall: now.wall,
-                    after: self.hosts[node as usize].hlc.last(),
+                    after: self.hosts[node].hlc.last(),
                     was_refused: after.stamps_refused > before.stamps_refused,
                     was_dropped: was_dropped(&before, &after),
                 };
@@ -75,9 +79,9 @@ impl World {
 
     /// Fires the timer of `node`, drains the output, and checks that an early wake-up changed
     /// nothing.
-    pub(super) fn wake(&mut self, node: u32) -> Check {
+    pub(super) fn wake(&mut self, node: HostId) -> Check {
         self.timers.clear(node);
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return Ok(()) };
 
@@ -95,7 +99,7 @@ impl World {
         }
 
         let Settled { sent, due } = self.settle(node)?;
-        let Some(machine) = &self.hosts[node as usize].machine else { return Ok(()) };
+        let Some(machine) = &self.hosts[node].machine else { return Ok(()) };
         let after = (due, machine.version());
         if is_early {
             self.machines.fired_early(node, before, after, sent)
@@ -106,13 +110,13 @@ impl World {
 
     /// Drains the payloads, events, look-ups and dials of `node`, as a driver does after every
     /// input. Then runs the oracles and sets the node's timer.
-    pub(super) fn settle(&mut self, node: u32) -> Result<Settled, Violation> {
+    pub(super) fn settle(&mut self, node: HostId) -> Result<Settled, Violation> {
         let mut sent = 0;
         let mut polls = 0;
         let mut payload = self.spares.take();
-        let now = self.hosts[node as usize].now(self.now);
+        let now = self.hosts[node].now(self.now);
 
-        while let Some(machine) = &mut self.hosts[node as usize].machine {
+        while let Some(machine) = &mut self.hosts[node].machine {
             if let Some(transmit) = machine.poll_transmit(now, &mut payload.bytes) {
                 payload.transmit = transmit;
                 self.transmit(node, payload)?;
@@ -146,9 +150,9 @@ impl World {
     }
 
     /// Passes the view of `node` to the oracles, if it has changed since the last check.
-    fn look(&mut self, node: u32) -> Check {
+    fn look(&mut self, node: HostId) -> Check {
         let nodes = self.setup.nodes;
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         let Some(machine) = &host.machine else { return Ok(()) };
         if !self.setup.checks || machine.version() == host.version {
             return Ok(());
@@ -181,7 +185,7 @@ impl World {
         Ok(())
     }
 
-    fn transmit(&mut self, node: u32, payload: Box<Payload>) -> Check {
+    fn transmit(&mut self, node: HostId, payload: Box<Payload>) -> Check {
         let mutation = &mut self.mutation;
         let Some(altered) = mutation.output(node, self.now, payload.transmit, &payload.bytes)
         else {
@@ -198,7 +202,7 @@ impl World {
 
     /// Hashes, counts and checks a payload of `node`. Then hands it to the network, or keeps it
     /// while the process is blocked.
-    fn send(&mut self, node: u32, mut payload: Box<Payload>) -> Check {
+    fn send(&mut self, node: HostId, mut payload: Box<Payload>) -> Check {
         let plane = payload.transmit.plane;
         payload.digest = digest(&payload.bytes);
         let what = 7 << 32 | u64::from(plane == Plane::Stream) << 31 | u64::from(node);
@@ -216,7 +220,7 @@ impl World {
             self.check_sent(node, &payload)?;
         }
 
-        let host = &mut self.hosts[node as usize];
+        let host = &mut self.hosts[node];
         if host.conditions.is_blocked() {
             host.unsent.push(payload);
             return Ok(());
@@ -226,8 +230,8 @@ impl World {
     }
 
     /// Passes a payload that `node` sends to the oracles.
-    fn check_sent(&mut self, node: u32, payload: &Payload) -> Check {
-        let host = &mut self.hosts[node as usize];
+    fn check_sent(&mut self, node: HostId, payload: &Payload) -> Check {
+        let host = &mut self.hosts[node];
         let now = host.now(self.now);
         self.machines.sent(node, now.mono, payload.transmit.plane, payload.bytes.len())?;
         if let Some(stamp) = stamp_of(&payload.bytes) {
@@ -249,14 +253,14 @@ impl World {
 
     /// Returns whether the connection of `payload` has ended since it was sent, by a reset or by a
     /// restart of the receiver `node`.
-    pub(super) fn is_broken(&self, node: u32, payload: &Payload) -> bool {
-        let has_restarted = self.hosts[node as usize].started_at > payload.sent_at;
+    pub(super) fn is_broken(&self, node: HostId, payload: &Payload) -> bool {
+        let has_restarted = self.hosts[node].started_at > payload.sent_at;
         has_restarted || self.network.was_reset(payload.from, node, payload.sent_at)
     }
 
     /// Hands a payload of `node` to the network, and schedules its arrival or its failure.
-    pub(super) fn carry(&mut self, node: u32, mut payload: Box<Payload>) {
-        let host = &self.hosts[node as usize];
+    pub(super) fn carry(&mut self, node: HostId, mut payload: Box<Payload>) {
+        let host = &self.hosts[node];
         let Some(machine) = &host.machine else { return };
         let transmit = payload.transmit;
         let is_stream = transmit.plane == Plane::Stream;
@@ -281,7 +285,7 @@ impl World {
         let failed = StreamFailed { node, generation, to: transmit.to, is_refused: false };
         let Some(to) = self.network.addresses.host_at(self.now, transmit.to.addr) else {
             if is_stream {
-                self.queue.push(self.now + 1_000_000, WorldEvent::StreamFailed(Box::new(failed)));
+                self.queue.push(self.now + Duration::from_millis(1), WorldEvent::StreamFailed(Box::new(failed)));
             }
             self.spares.give(payload);
             return;
@@ -302,7 +306,7 @@ impl World {
 
     /// Schedules the arrival of a stream payload at the host `to`. If the payload vanishes,
     /// schedules the notice `failed` for its sender instead.
-    fn carry_stream(&mut self, to: u32, payload: Box<Payload>, failed: StreamFailed) {
+    fn carry_stream(&mut self, to: HostId, payload: Box<Payload>, failed: StreamFailed) {
         let from = payload.from;
         let len = payload.bytes.len();
 
@@ -325,7 +329,7 @@ impl World {
     }
 
     /// Schedules the arrival of each copy of a datagram that reaches the host `to`.
-    fn carry_datagram(&mut self, to: u32, payload: Box<Payload>) {
+    fn carry_datagram(&mut self, to: HostId, payload: Box<Payload>) {
         let from = payload.from;
         let len = payload.bytes.len();
 
@@ -357,13 +361,13 @@ impl World {
         self.queue.push(self.now + fate.takes, WorldEvent::Arrive(payload));
     }
 
-    fn emit(&mut self, node: u32, event: &Event) -> Check {
+    fn emit(&mut self, node: HostId, event: &Event) -> Check {
         let altered = self.mutation.event(node, self.now, event);
         let events = altered.as_deref().unwrap_or(std::slice::from_ref(event));
         events.iter().try_for_each(|event| self.observe_event(node, event))
     }
 
-    fn observe_event(&mut self, node: u32, event: &Event) -> Check {
+    fn observe_event(&mut self, node: HostId, event: &Event) -> Check {
         let at = self.now;
         let about = self.oracles.subject(event);
         self.oracles.note_event(at, node, event);
@@ -381,7 +385,7 @@ impl World {
             }
         }
 
-        let host = &self.hosts[node as usize];
+        let host = &self.hosts[node];
         let subject = about.map(|(subject, _)| subject);
         if !self.setup.checks || host.impostor.is_some() {
             return Ok(());
@@ -389,15 +393,15 @@ impl World {
 
         self.reported.extend(subject);
         self.suspicions.event(node, host.now(at).mono, event)?;
-        let is_well = |subject: u32| self.hosts[subject as usize].is_well();
+        let is_well = |subject: HostId| self.hosts[subject].is_well();
         let are_well = host.is_well() && subject.is_some_and(is_well);
         self.oracles.event(at, node, event, are_well)
     }
 
     /// Stores the bound that the HLC of `node` asks to have persisted. Also ends the process once
     /// it has finished leaving.
-    fn persist(&mut self, node: u32, wall: WallTime) {
-        let host = &mut self.hosts[node as usize];
+    fn persist(&mut self, node: HostId, wall: WallTime) {
+        let host = &mut self.hosts[node];
         self.clocks.shows(node, wall);
         if let Some(bound) = host.hlc.persist_bound(wall) {
             host.persisted = bound;
@@ -419,16 +423,16 @@ impl World {
     }
 
     /// Sets the timer of `node` to its state machine's next deadline, or clears it during a pause.
-    pub(super) fn rearm(&mut self, node: u32) {
+    pub(super) fn rearm(&mut self, node: HostId) {
         self.arm(node, self.due(node));
     }
 
-    fn due(&self, node: u32) -> Option<Instant> {
-        self.hosts[node as usize].machine.as_ref().and_then(Membership::poll_timeout)
+    fn due(&self, node: HostId) -> Option<Instant> {
+        self.hosts[node].machine.as_ref().and_then(Membership::poll_timeout)
     }
 
-    fn arm(&mut self, node: u32, due: Option<Instant>) {
-        let host = &mut self.hosts[node as usize];
+    fn arm(&mut self, node: HostId, due: Option<Instant>) {
+        let host = &mut self.hosts[node];
         let Some(due) = due else { return self.timers.clear(node) };
         if host.conditions.is_paused() {
             return self.timers.clear(node);
@@ -438,9 +442,9 @@ impl World {
         if host.conditions.has_early_timers() {
             host.wakes += 1;
             let nth = host.wakes;
-            let span = at - self.now;
+            let span = nanos(at.since(self.now));
             if self.choose(Site::EarlyWake, node, nth, Odds::chance(62_500)) > 0 {
-                at = self.now + span.div_ceil(2);
+                at = self.now + Duration::from_nanos(span.div_ceil(2));
                 self.network.count_fault("early_timers");
             }
         }
@@ -468,7 +472,7 @@ impl World {
         }
 
         let failed = StreamFailed { node: from, generation, to: transmit.to, is_refused };
-        self.queue.push(self.now + 500_000, WorldEvent::StreamFailed(Box::new(failed)));
+        self.queue.push(self.now + Duration::from_micros(500), WorldEvent::StreamFailed(Box::new(failed)));
         Ok(())
     }
 }

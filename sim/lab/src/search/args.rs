@@ -1,8 +1,11 @@
 //! Parsers for command-line arguments: durations, groups of nodes, faults and replay tokens.
 
+
+use std::time::Duration;
+
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::excerpt;
 use chinwag_core::membership::Config;
-use chinwag_core::time::nanos;
 use chinwag_sim::__internals::base::span::span;
 use chinwag_sim::__internals::fault::{Plan, Timed};
 use chinwag_sim::fault::{Fault, Nodes};
@@ -81,14 +84,14 @@ pub fn partition(text: &str, count: usize) -> Result<Timed, String> {
     Ok(Timed { at, until, fault: Fault::Cut { from, to, one_way: false } })
 }
 
-/// Parses `T` or `T+D` into the start and the end of a fault, in nanoseconds.
-fn when_of(text: &str) -> Result<(u64, u64), String> {
+/// Parses `T` or `T+D` into the start and the end of a fault.
+fn when_of(text: &str) -> Result<(SimTime, SimTime), String> {
     let Some((at, lasts)) = text.split_once('+') else {
-        return Ok((nanos(span(text)?), u64::MAX));
+        return Ok((SimTime::after(span(text)?), SimTime::NEVER));
     };
-    let at = nanos(span(at)?);
-    let lasts = nanos(span(lasts)?);
-    Ok((at, at.saturating_add(lasts)))
+    let at = SimTime::after(span(at)?);
+    let lasts = span(lasts)?;
+    Ok((at, at + lasts))
 }
 
 /// Returns the token that replays a swarm's run, or `None` if a token cannot express `scenario`.
@@ -119,7 +122,7 @@ pub fn token(scenario: &Scenario, preset: &str) -> Option<String> {
     };
     let odd = if matches!(scenario.faults, Faults::Odd(_)) { "o" } else { "" };
     let encrypted = if scenario.is_encrypted { "e" } else { "" };
-    Some(format!("{version}{odd}{encrypted}.{preset}.{nodes}.{seed}.{}.{kept}", span / 1_000_000))
+    Some(format!("{version}{odd}{encrypted}.{preset}.{nodes}.{seed}.{}.{kept}", span.as_millis()))
 }
 
 /// The version prefixes of replay tokens, each with its level, whether it uses the odd swarm, and
@@ -168,7 +171,7 @@ fn scenario_of(token: &str) -> Option<(Scenario, &'static str)> {
         level,
         nodes,
         seed: seed.parse().ok()?,
-        span: millis * 1_000_000,
+        span: Duration::from_millis(millis),
         config: preset(name)?,
         faults: if is_odd { Faults::Odd(kept) } else { Faults::Swarm(kept) },
         is_encrypted,

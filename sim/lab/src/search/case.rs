@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::choices::{Choices, Recorder, Seeded, Tape};
 use chinwag_sim::__internals::base::minimise::{Minimised, Parts, TimeLimit, minimise_while};
 use chinwag_sim::__internals::base::shell::quoted;
@@ -26,7 +27,8 @@ const NODES_MIN: usize = 2;
 /// The version of this crate, which is written into each tape.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 const REPLAY: &str = "cargo run --release -p chinwag-lab -- replay";
-const SECOND: u64 = 1_000_000_000;
+const NANO: Duration = Duration::from_nanos(1);
+const SECOND: Duration = Duration::from_secs(1);
 
 /// A scenario with an explicit fault plan and, optionally, recorded random choices. It can be
 /// shrunk, saved and replayed.
@@ -117,13 +119,14 @@ impl Case {
         case.with(plan)
     }
 
-    /// Returns the case with its fault phase shortened to `span` nanoseconds. Later faults are
-    /// dropped, and finite ones end by then.
-    fn within(&self, span: u64) -> Self {
+    /// Returns the case with its fault phase shortened to `span`. Later faults are dropped, and
+    /// finite ones end by then.
+    fn within(&self, span: Duration) -> Self {
         let mut plan = self.plan().clone();
-        plan.faults.retain(|timed| timed.at < span);
-        for timed in plan.faults.iter_mut().filter(|timed| timed.until != u64::MAX) {
-            timed.until = timed.until.min(span);
+        let end = SimTime::after(span);
+plan.faults.retain(|timed| timed.at < end);
+        for timed in plan.faults.iter_mut().filter(|timed| timed.until != SimTime::NEVER) {
+            timed.until = timed.until.min(end);
         }
 
         let mut case = self.with(plan);
@@ -193,15 +196,20 @@ impl Case {
     /// Returns variants of the case with a shorter fault phase. `outcome` is that of its run.
     fn shorter(&self, outcome: &RunOutcome) -> Vec<Self> {
         let span = self.scenario.span;
-        let failed_at = outcome.failure.as_ref().map_or(u64::MAX, |failure| failure.at + 1);
+        let failed_at = outcome.failure.as_ref().map_or(SimTime::NEVER, |failure| failure.at + NANO);
         let end_of =
-            |timed: &Timed| if timed.until == u64::MAX { timed.at + 1 } else { timed.until };
-        let last_end = self.plan().faults.iter().map(end_of).max().unwrap_or(SECOND);
+            |timed: &Timed| if timed.until == SimTime::NEVER { timed.at + NANO } else { timed.until };
+        let last_end = self.plan().faults.iter().map(end_of).max().map_or(SECOND, SimTime::elapsed);
 
-        let spans = [failed_at, last_end, span / 2, span / 4 * 3, span - span % SECOND];
-        let shorter = spans.into_iter().filter(|&shorter| (1..span).contains(&shorter));
+        let spans = [failed_at.elapsed(), last_end, span / 2, span / 4 * 3, whole_seconds(span)];
+        let shorter = spans.into_iter().filter(|&shorter| (NANO..span).contains(&shorter));
         shorter.map(|shorter| self.within(shorter)).collect()
     }
+}
+
+/// Rounds `time` down.
+const fn whole_seconds(time: Duration) -> Duration {
+Duration::from_secs(time.as_secs())
 }
 
 /// Returns variants of `timed` that are rounder, shorter or weaker. Some may equal `timed`.
@@ -209,13 +217,14 @@ fn simpler_faults(timed: &Timed) -> Vec<Timed> {
     let Timed { at, until, .. } = *timed;
 
     // Whole seconds are easier to read. Always round down, so that shrinking terminates.
-    let mut simpler = vec![Timed { at: at - at % SECOND, ..timed.clone() }];
-    if until != u64::MAX {
-        let lasts = until.saturating_sub(at);
+    let mut simpler = vec![Timed { at: SimTime::after(whole_seconds(at.elapsed())), ..timed.clone() }];
+    if until != SimTime::NEVER {
+        let lasts = until.since(at);
         if lasts > 2 * SECOND {
-            simpler.push(Timed { until: until - until % SECOND, ..timed.clone() });
+            let until = SimTime::after(whole_seconds(until.elapsed()));
+simpler.push(Timed { until, ..timed.clone() });
         }
-        let shorter = if lasts > 20_000_000 { lasts / 2 } else { lasts };
+        let shorter = if lasts > Duration::from_millis(20) { lasts / 2 } else { lasts };
         simpler.push(Timed { until: at + shorter, ..timed.clone() });
     }
 
@@ -305,7 +314,7 @@ impl Case {
             nodes: *nodes,
             absent: absent.clone(),
             seed: *seed,
-            span: Duration::from_nanos(*span),
+            span: *span,
             calms: *calms,
             plan: self.plan().clone(),
             choices: self.tape.as_ref().map(lines_of),
@@ -324,7 +333,7 @@ impl Case {
             return Err("another version, or no such preset".into());
         };
 
-        let span = chinwag_core::time::nanos(file.span);
+        let span = file.span;
         if !(1..=65_536).contains(&file.nodes) || span > 365 * 24 * 3_600 * SECOND {
             return Err("1 to 65536 nodes, and at most a year".into());
         }
@@ -408,7 +417,7 @@ pub fn heading(scenario: &Scenario, replay: Option<String>) -> Heading {
     Heading {
         title: format!(
             "chinwag-sim: {present} nodes, seed {seed}, {}",
-            span_text(Duration::from_nanos(*span))
+            span_text(*span)
         ),
         nodes: (0..*nodes).map(|node| format!("host {node}")).collect(),
         replay,

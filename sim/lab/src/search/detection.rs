@@ -15,14 +15,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::clock::DRIFT_MAX_DEFAULT;
 use chinwag_core::membership::{Config, Planes};
 use chinwag_core::rng::Rng;
 use chinwag_core::time::nanos;
 use chinwag_sim::__internals::checker::agreement::HostView;
-use chinwag_sim::__internals::checker::deaths::seconds;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Check, Violation};
+use chinwag_sim::__internals::checker::{Oracle, Check, Violation};
 use chinwag_sim::__internals::fault::{Plan, Timed};
 use chinwag_sim::fault::Fault;
 
@@ -37,8 +38,8 @@ const CENTER_MIN: usize = 3;
 const GAP_MAX: Duration = Duration::from_secs(1);
 /// The number of probes in which the estimate of the round trip forgets the delays of past faults.
 const SETTLES_IN_PROBES: u32 = 60;
-/// The interval between two looks at the survivors' views, in nanoseconds.
-const LOOK_EVERY: u64 = 50_000_000;
+/// The interval between two looks at the survivors' views.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// How a node dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,10 +53,10 @@ enum End {
 /// The death of one node in an outage.
 #[derive(Clone, Copy, Debug)]
 struct Loss {
-    node: u32,
+    node: HostId,
     end: End,
-    /// The time since the previous death, in nanoseconds.
-    gap: u64,
+    /// The time since the previous death.
+    gap: Duration,
 }
 
 /// Returns whether the detection times in the module's table apply to `config` after `plan`. They
@@ -67,17 +68,17 @@ pub(super) fn is_promised(config: &Config, plan: &Plan) -> bool {
 }
 
 /// Returns whether the healthy nodes are undisturbed by `timed` once the plan is over.
-const fn leaves_calm(timed: &Timed) -> bool {
+fn leaves_calm(timed: &Timed) -> bool {
     let fault = &timed.fault;
     let ends_node = matches!(fault, Fault::Crash { .. } | Fault::FullPause(_) | Fault::IoBlock(_));
     let is_setting = matches!(fault, Fault::Offset { .. } | Fault::Ipv6(_));
-    timed.until != u64::MAX || ends_node || is_setting || fault.is_operation()
+    timed.until != SimTime::NEVER || ends_node || is_setting || fault.is_operation()
 }
 
 /// Ends some healthy nodes of the calm cluster in `world`, as `seed` determines. Checks that the
 /// others declare them dead in time. Does nothing in a cluster of one, or of over [`NODES_MAX`].
 pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
-    let nodes: Vec<u32> = world.well_views().iter().map(|&(node, _)| node).collect();
+    let nodes: Vec<HostId> = world.well_views().iter().map(|&(node, _)| node).collect();
     if !(2..=NODES_MAX).contains(&nodes.len()) {
         return Ok(());
     }
@@ -88,9 +89,10 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
     let within = time_allowed(world, config, &losses);
 
     // The deaths fall on any phase of the probe schedule.
-    world.run_until(world.now() + rng.below_u64(nanos(5 * config.probe_interval)))?;
+    let phase = Duration::from_nanos(rng.below_u64(nanos(5 * config.probe_interval)));
+world.run_until(world.now() + phase)?;
     for loss in &losses {
-        if loss.gap > 0 {
+        if !loss.gap.is_zero() {
             world.run_until(world.now() + loss.gap)?;
         }
         world.crash(loss.node, loss.end == End::Silent);
@@ -101,9 +103,9 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
         if world.now() >= deadline {
             let detail = format!(
                 "host {survivor} does not know that host {lost} is dead, {} s after {losses:?}",
-                seconds(within)
+                within.as_secs_f64()
             );
-            return Err(Violation { oracle: "detection", detail });
+            return Err(Violation { oracle: Oracle::Detection, detail });
         }
         world.run_until(deadline.min(world.now() + LOOK_EVERY))?;
     }
@@ -114,11 +116,11 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
 fn settle(world: &mut World, config: &Config) -> Check {
     // A node skips as many probe intervals as its awareness score, which falls by one per probe.
     let skipped: u32 = (1..=u32::from(world.awareness_max())).sum();
-    world.run_until(world.now() + nanos(config.probe_interval * (SETTLES_IN_PROBES + skipped)))
+    world.run_until(world.now() + config.probe_interval * (SETTLES_IN_PROBES + skipped))
 }
 
 /// Draws the deaths of at least one of `nodes`, and leaves at least one.
-fn draw_losses(mut nodes: Vec<u32>, rng: &mut Rng) -> Vec<Loss> {
+fn draw_losses(mut nodes: Vec<HostId>, rng: &mut Rng) -> Vec<Loss> {
     let count = 1 + rng.index(nodes.len() - 1);
     let ends: &[End] = match rng.below(5) {
         0 | 1 => &[End::Killed],
@@ -130,38 +132,38 @@ fn draw_losses(mut nodes: Vec<u32>, rng: &mut Rng) -> Vec<Loss> {
     let draw = |_| Loss {
         node: nodes.swap_remove(rng.index(nodes.len())),
         end: ends[rng.index(ends.len())],
-        gap: if are_together { 0 } else { rng.below_u64(nanos(GAP_MAX)) },
+        gap: if are_together { Duration::ZERO } else { Duration::from_nanos(rng.below_u64(nanos(GAP_MAX))) },
     };
     (0..count).map(draw).collect()
 }
 
-/// Returns the nanoseconds from the last of `losses` within which all of them must be known.
-fn time_allowed(world: &World, config: &Config, losses: &[Loss]) -> u64 {
-    let are_together = losses.iter().all(|loss| loss.gap == 0);
+/// Returns the time from the last of `losses` within which all of them must be known.
+fn time_allowed(world: &World, config: &Config, losses: &[Loss]) -> Duration {
+    let are_together = losses.iter().all(|loss| loss.gap.is_zero());
     let are_killed = losses.iter().all(|loss| loss.end == End::Killed);
     let counts_refusals = config.refusals && config.planes == Planes::Both;
     if are_together && are_killed && counts_refusals && !loses_center(world, losses) {
-        return nanos(2 * config.probe_interval);
+        return 2 * config.probe_interval;
     }
 
     let clocks_agree = world.clock_skew() <= nanos(DRIFT_MAX_DEFAULT);
     let intervals = if are_together && clocks_agree { 3 } else { 7 };
-    nanos(config.pause_forgiven + intervals * config.probe_interval)
+    config.pause_forgiven + intervals * config.probe_interval
 }
 
 /// Returns whether `losses` include a whole data centre of at least `CENTER_MIN` nodes. No survivor
 /// watches the connections of such a data centre.
 fn loses_center(world: &World, losses: &[Loss]) -> bool {
-    let mut centers: BTreeMap<String, Vec<u32>> = BTreeMap::new();
+    let mut centers: BTreeMap<String, Vec<HostId>> = BTreeMap::new();
     for (node, view) in world.well_views() {
         centers.entry(view.own().data_center().to_owned()).or_default().push(node);
     }
-    let is_lost = |node: &u32| losses.iter().any(|loss| loss.node == *node);
+    let is_lost = |node: &HostId| losses.iter().any(|loss| loss.node == *node);
     centers.values().any(|nodes| nodes.len() >= CENTER_MIN && nodes.iter().all(is_lost))
 }
 
 /// Returns a survivor and a dead node that is still live in its view, if there is such a pair.
-fn find_unknown(world: &World, losses: &[Loss]) -> Option<(u32, u32)> {
+fn find_unknown(world: &World, losses: &[Loss]) -> Option<(HostId, HostId)> {
     world.well_views().into_iter().find_map(|(survivor, view)| {
         let unknown = losses.iter().find(|loss| view.member(id(loss.node)).is_some())?;
         Some((survivor, unknown.node))
@@ -184,7 +186,7 @@ mod tests {
                 let mut world = World::new(setup, Plan::default(), seed, choices);
                 world.run_until(nanos(Duration::from_secs(5))).expect("nothing goes wrong");
                 let outcome = check(&mut world, &config, seed);
-                outcome.is_err_and(|violation| violation.oracle == "detection")
+                outcome.is_err_and(|violation| violation.oracle == Oracle::Detection)
             };
             (0..10).filter(fails).count()
         };

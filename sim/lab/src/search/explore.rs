@@ -1,16 +1,18 @@
 //! Runs a scenario under many seeds, on several threads with one simulated cluster each, until a
 //! seed fails.
 
+use std::time::Duration;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::ops::Range;
 use std::sync::Mutex;
 
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::rng::mix;
 use chinwag_sim::__internals::base::pool::{self, lock};
 use chinwag_sim::__internals::base::repeat::{Twice, causes};
 use chinwag_sim::__internals::base::trace::digest;
-use chinwag_sim::__internals::checker::Violation;
+use chinwag_sim::__internals::checker::{Oracle, Violation};
 use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
 use chinwag_sim::__internals::fault::FAMILIES;
 use chinwag_sim::__internals::fault::swarm::odd_families;
@@ -39,11 +41,10 @@ pub struct Search {
     pub applied_seeds: BTreeMap<&'static str, u64>,
     /// The number of membership events emitted, by kind.
     pub emitted: BTreeMap<&'static str, u64>,
-    /// The longest time that a run's views took to become correct after its last fault, in
-    /// nanoseconds.
-    pub healed_max: u64,
-    /// The sum over all runs of the time until views were correct, in nanoseconds.
-    pub healed_sum: u64,
+    /// The longest time that a run's views took to become correct after its last fault.
+    pub healed_max: Duration,
+    /// The sum over all runs of the time until views were correct.
+    pub healed_sum: Duration,
     /// The number of times that a running member was declared dead, each of which a fault must
     /// excuse.
     pub false_deaths: u64,
@@ -94,8 +95,8 @@ fn compare(one: RunOutcome, other: RunOutcome) -> RunOutcome {
     }
 
     let detail = format!("two runs of this seed were not the same. {}", causes());
-    let violation = Violation { oracle: "determinism", detail };
-    let failure = Failure { violation, at: one.virtual_nanos, event: one.tally.events };
+    let violation = Violation { oracle: Oracle::Determinism, detail };
+    let failure = Failure { violation, at: SimTime::after(one.virtual_time), event: one.tally.events };
     RunOutcome { failure: Some(failure), ..one }
 }
 
@@ -116,7 +117,7 @@ impl Search {
             *self.emitted.entry(name).or_default() += count;
         }
 
-        let healed = outcome.healed.unwrap_or(0);
+        let healed = outcome.healed.unwrap_or_default();
         self.healed_max = healed.max(self.healed_max);
         self.healed_sum += healed;
 

@@ -2,18 +2,20 @@
 
 mod node;
 
+use std::time::Duration;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::Config;
-use chinwag_core::time::nanos;
 use chinwag_sim::__internals::base::choices::{Choices, Seeded, Tape};
 use chinwag_sim::__internals::base::trace::TraceHash;
 use chinwag_sim::__internals::base::trace::record::{Record, Trace};
-use chinwag_sim::__internals::checker::deaths::{Detection, converges_within, seconds};
+use chinwag_sim::__internals::checker::deaths::{Detection, converges_within};
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::tally::{EVENT_NAMES, Tally};
-use chinwag_sim::__internals::checker::{Check, Violation, ensure};
+use chinwag_sim::__internals::checker::{Oracle, Check, Violation, ensure};
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::fault::swarm;
 use serde::{Deserialize, Serialize};
@@ -25,7 +27,7 @@ use crate::ledger::Calls;
 use crate::protocol::{Setup, World};
 use crate::search::detection;
 
-const SECOND: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 
 /// The source of a run's faults: a random plan or an explicit one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,9 +64,8 @@ pub struct Scenario {
     pub nodes: usize,
     /// The seed from which all random choices are derived.
     pub seed: u64,
-    /// The length of the phase with faults, in nanoseconds of virtual time. The calm (recovery
-    /// phase) comes after it.
-    pub span: u64,
+    /// The length of the phase with faults. The calm (recovery phase) comes after it.
+    pub span: Duration,
     /// The configuration of each node.
     pub config: Config,
     /// The faults to inject.
@@ -112,8 +113,8 @@ impl Default for Scenario {
 pub struct Failure {
     /// The invariant that was broken.
     pub violation: Violation,
-    /// The virtual time of the failure, in nanoseconds.
-    pub at: u64,
+    /// The virtual time of the failure.
+    pub at: SimTime,
     /// The number of simulator events from the start of the run until the failure.
     pub event: u64,
 }
@@ -121,7 +122,7 @@ pub struct Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { violation, at, event } = self;
-        write!(f, "{violation}\n  at {:.6} s, event {event}", seconds(*at))
+        write!(f, "{violation}\n  at {:.6} s, event {event}", at.as_secs_f64())
     }
 }
 
@@ -130,15 +131,15 @@ impl fmt::Display for Failure {
 pub struct RunOutcome {
     /// The hash of all events of the run.
     pub hash: TraceHash,
-    /// The length of the run, in nanoseconds of virtual time.
-    pub virtual_nanos: u64,
+    /// The length of the run.
+    pub virtual_time: Duration,
     /// The failure, if there was one.
     pub failure: Option<Failure>,
-    /// The time at which every node first saw all others, in nanoseconds.
-    pub converged: Option<u64>,
-    /// The time that all views took to become correct after the last fault, in nanoseconds. `None`
-    /// if no recovery phase was completed.
-    pub healed: Option<u64>,
+    /// The time at which every node first saw all others.
+    pub converged: Option<Duration>,
+    /// The time that all views took to become correct after the last fault. `None` if no recovery
+    /// phase was completed.
+    pub healed: Option<Duration>,
     /// The counters of the run.
     pub tally: Tally,
     /// The detection times of each crash.
@@ -203,11 +204,11 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     let setup = Setup {
         nodes: scenario.nodes,
         config: scenario.config.clone(),
-        start_every: if scenario.nodes <= 64 { 10_000_000 } else { 1_000_000 },
+        start_every: if scenario.nodes <= 64 { Duration::from_millis(10) } else { Duration::from_millis(1) },
         story_lines: scenario.story_lines,
         checks: scenario.checks,
         traces: scenario.traces,
-        absent: scenario.absent.clone(),
+        absent: HostId::each(&scenario.absent),
         mutant: scenario.mutant,
         ..Setup::default()
     };
@@ -232,7 +233,7 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     // `detection::check` stops further nodes after the scenario has ended. Leave that phase out of
     // the results, unless the run has failed.
     if outcome.failure.is_none() {
-        outcome.virtual_nanos = healed_at;
+        outcome.virtual_time = healed_at.elapsed();
         outcome.tally = healed_tally;
         outcome.detections.truncate(crashes);
         outcome.trace.retain(|record| record.at <= healed_at);
@@ -248,11 +249,11 @@ fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Ch
     }
 
     let has_joined = *nodes <= 1 || world.tally().emitted[0] > 0;
-    ensure(has_joined, "vacuity", || "nobody ever joined".into())?;
+    ensure(has_joined, Oracle::Vacuity, || "nobody ever joined".into())?;
 
     // A run without faults must have converged by now, if it has lasted long enough.
-    let is_due = plan.faults.is_empty() && *span >= nanos(converges_within(config, *nodes));
-    ensure(!is_due || outcome.converged.is_some(), "convergence", || {
+    let is_due = plan.faults.is_empty() && *span >= converges_within(config, *nodes);
+    ensure(!is_due || outcome.converged.is_some(), Oracle::Convergence, || {
         format!("{}, and nothing ever went wrong", world.unconverged().unwrap_or_default())
     })?;
 
@@ -274,7 +275,7 @@ impl RunOutcome {
         }
 
         let Oracles { deaths, story, .. } = cluster.oracles();
-        self.virtual_nanos = at;
+        self.virtual_time = at.elapsed();
         self.detections = deaths.detections().collect();
         self.false_suspicions = deaths.false_suspicions;
         self.false_deaths = deaths.false_deaths;
@@ -287,18 +288,18 @@ impl RunOutcome {
     /// Returns the report of the run as one JSON object. `wall_s` is the real time that the run
     /// took, in seconds.
     pub fn report(&self, scenario: &Scenario, wall_s: f64) -> Value {
-        let virtual_s = seconds(self.virtual_nanos);
+        let virtual_s = self.virtual_time.as_secs_f64();
         let node_seconds = virtual_s * f64::from(u32::try_from(scenario.nodes).unwrap_or(u32::MAX));
         let per =
-            |count: u64, of: f64| if of > 0.0 { round(seconds(count) * 1e9 / of) } else { 0.0 };
+            |count: u64, of: f64| if of > 0.0 { round(count as f64 / of) } else { 0.0 };
 
         let emitted = EVENT_NAMES
             .iter()
             .zip(self.tally.emitted)
             .map(|(name, count)| ((*name).to_owned(), json!(count)))
             .collect::<Value>();
-        let percentiles = |pick: fn(&Detection) -> Option<u64>| {
-            let mut values: Vec<u64> = self.detections.iter().filter_map(pick).collect();
+        let percentiles = |pick: fn(&Detection) -> Option<Duration>| {
+            let mut values: Vec<Duration> = self.detections.iter().filter_map(pick).collect();
             values.sort_unstable();
             let at = |percent| percentile(&values, percent).map(round);
             json!({ "p50": at(50), "p99": at(99) })
@@ -313,8 +314,8 @@ impl RunOutcome {
             "events_per_s": per(self.tally.events, wall_s),
             "node_seconds_per_s": if wall_s > 0.0 { round(node_seconds / wall_s) } else { 0.0 },
             "trace_hash": self.hash.to_string(),
-            "converged_s": self.converged.map(|at| round(seconds(at))),
-            "healed_s": self.healed.map(|at| round(seconds(at))),
+            "converged_s": self.converged.map(|at| round(at.as_secs_f64())),
+            "healed_s": self.healed.map(|at| round(at.as_secs_f64())),
             "first_suspect_s": percentiles(|detection| detection.suspect),
             "first_death_s": percentiles(|detection| detection.first),
             "all_deaths_s": percentiles(|detection| detection.last),
@@ -330,7 +331,7 @@ impl RunOutcome {
             "failure": self.failure.as_ref().map(|failure| json!({
                 "oracle": failure.violation.oracle,
                 "detail": failure.violation.detail,
-                "at_s": seconds(failure.at),
+                "at_s": failure.at.as_secs_f64(),
                 "event": failure.event,
             })),
         })
@@ -339,9 +340,9 @@ impl RunOutcome {
 
 /// Returns the `percent` percentile of `times` in seconds, or `None` if there are none. `times`
 /// must be nanoseconds in ascending order.
-pub fn percentile(times: &[u64], percent: usize) -> Option<f64> {
+pub fn percentile(times: &[Duration], percent: usize) -> Option<f64> {
     let index = times.len().saturating_sub(1) * percent / 100;
-    times.get(index).map(|&at| seconds(at))
+    times.get(index).map(|&at| at.as_secs_f64())
 }
 
 fn round(value: f64) -> f64 {

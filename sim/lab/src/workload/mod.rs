@@ -30,13 +30,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag::messages::{Layouts, Message};
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
 use chinwag::server::{Handler, Methods};
 use chinwag::{Client, Context, Node, Service, Status, Timestamp, View};
 use chinwag_sim::__internals::base::choices::{Odds, Site};
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::checker::{Oracle, Check, ensure};
 use chinwag_sim::__internals::node::{Cluster, EngineHandle};
 use futures_util::future::poll_immediate;
 
@@ -200,7 +201,7 @@ impl Here {
         };
 
         let asked = Timestamp::from_raw(ask.stamp.to_native());
-        ledger.note(ensure(asked < cx.stamp(), "hlc_causality", || {
+        ledger.note(ensure(asked < cx.stamp(), Oracle::HlcCausality, || {
             format!("a call that was made after {asked} carries {}", cx.stamp())
         }));
         ledger.note(is_after(&node, cx.stamp(), "a call", self.user.stalled_for()));
@@ -237,7 +238,7 @@ fn is_after(node: &Node, heard: Timestamp, what: &str, ago: Duration) -> Check {
     let now = node.clock().now();
     let latest_accepted = wall + DRIFT_MAX_DEFAULT.saturating_sub(ago);
     let is_far = heard.micros() > latest_accepted.as_micros();
-    ensure(heard < now || is_far, "hlc_causality", || {
+    ensure(heard < now || is_far, Oracle::HlcCausality, || {
         format!("node {} heard {heard} in {what} and stamps {now}", node.id())
     })
 }
@@ -247,7 +248,7 @@ fn is_after(node: &Node, heard: Timestamp, what: &str, ago: Duration) -> Check {
 pub(crate) struct User {
     pub(crate) world: EngineHandle,
     pub(crate) ledger: Ledger,
-    pub(crate) host: u32,
+    pub(crate) host: HostId,
     pub(crate) hosts: u32,
     pub(crate) mutant: Option<Mutant>,
     pub(crate) shared: Arc<WorkloadState>,
@@ -258,8 +259,8 @@ impl User {
     pub(crate) fn of(cluster: &Cluster, mutant: Option<Mutant>) -> Self {
         let world = EngineHandle::of(&cluster.engine);
         let ledger = Ledger::default();
-        let hosts = cluster.hosts();
-        Self { world, ledger, host: 0, hosts, mutant, shared: Arc::default() }
+        let hosts = u32::try_from(cluster.hosts().len()).expect("hosts have 32 bits");
+        Self { world, ledger, host: HostId::new(0), hosts, mutant, shared: Arc::default() }
     }
 
     /// Adds the `Work` service to `node`, and spawns the tasks that make calls and cycle `Guest`.
@@ -318,7 +319,7 @@ impl User {
 
     /// Returns how long the process was stalled until just now. Its input may be that old.
     fn stalled_for(&self) -> Duration {
-        Duration::from_nanos(self.world.stalled_for(self.host))
+        self.world.stalled_for(self.host)
     }
 
     fn pauses_so_far(&self) -> u32 {
@@ -349,11 +350,16 @@ impl User {
         }
     }
 
-    /// Starts an awkward behaviour, a stream or a unary call against a random node.
-    fn start_random_call(&self, node: &Node, open: &Arc<()>) {
+    /// Returns the host that comes `steps` after this one. The first follows the last.
+pub(super) fn host_after(&self, steps: u32) -> HostId {
+HostId::new((self.host.get() + steps) % self.hosts)
+}
+
+/// Starts an awkward behaviour, a stream or a unary call against a random node.
+fn start_random_call(&self, node: &Node, open: &Arc<()>) {
         // Choice 0 calls the next node. Other choices reach every node, including this one.
         let skipped = self.choose(1, Odds::up_to(self.hosts - 1));
-        let to = (self.host + 1 + skipped) % self.hosts;
+let to = self.host_after(1 + skipped);
 
         let oddity = self.choose(16, Odds { per_million: 60_000, most: 5 });
         if oddity > 0 {
@@ -393,7 +399,7 @@ impl User {
         CallPlan::new(manner, len, patience)
     }
 
-    fn ask<S: Handler<Ask>>(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
+    fn ask<S: Handler<Ask>>(&self, node: &Node, to: HostId, how: CallPlan, open: &Arc<()>) {
         let user = self.clone();
         let on = node.clone();
         let held = open.clone();
@@ -406,7 +412,7 @@ impl User {
     }
 
     /// Spawns a call that its caller drops after a random time of up to 20 ms.
-    fn gives_up(&self, node: &Node, to: u32, how: CallPlan, open: &Arc<()>) {
+    fn gives_up(&self, node: &Node, to: HostId, how: CallPlan, open: &Arc<()>) {
         let user = self.clone();
         let on = node.clone();
         let held = open.clone();
@@ -423,14 +429,14 @@ impl User {
 
     /// Makes one call back to the caller of `cx`.
     async fn calls_back(&self, node: &Node, cx: &Context) {
-        let caller = u32::try_from(cx.caller().id.get() - 1).unwrap_or(0);
+        let caller = host_of_caller(cx);
         let client: Client<Work> = cx.client(cx.caller().id);
         let how = CallPlan::new(Manner::AtOnce, 0, PATIENCE);
         // Ignore the result: the ledger checks the inner call separately.
         let _ = self.call(node, &client, caller, how).await;
     }
 
-    fn one_way(&self, node: &Node, to: u32, len: usize) {
+    fn one_way(&self, node: &Node, to: HostId, len: usize) {
         let ticket = self.ledger.begin(self.host, to);
         let ask = self.question(node, &ticket, CallPlan::new(Manner::Later, len, PATIENCE));
         match node.client::<Work>(id(to)).one_way(&ask) {
@@ -457,7 +463,7 @@ impl User {
         &self,
         node: &Node,
         client: &Client<S>,
-        to: u32,
+        to: HostId,
         how: CallPlan,
     ) -> Result<(), Status> {
         let ticket = self.ledger.begin(self.host, to);
@@ -497,7 +503,7 @@ impl User {
             self.ledger.note(is_after(node, heard, "an answer", ago));
 
             let is_ours = answer.id.to_native() == ticket.id && answer.pad.as_slice() == ask.pad;
-            self.ledger.note(ensure(is_ours, "rpc_answer", || {
+            self.ledger.note(ensure(is_ours, Oracle::RpcAnswer, || {
                 let call = ticket.id;
                 let len = answer.pad.len();
                 format!("call {call} is answered with {} and {len} bytes", answer.id)
@@ -515,7 +521,7 @@ impl User {
             let here = Here { user: self.clone(), is_offered: is_offered.clone() };
             if let Err(error) = node.add_service(Guest(here)) {
                 self.ledger
-                    .note(ensure(false, "services", || format!("node {}: {error}", self.host)));
+                    .note(ensure(false, Oracle::Services, || format!("node {}: {error}", self.host)));
                 return;
             }
 
@@ -534,7 +540,7 @@ impl User {
                 // The node has left and removes its services itself, so this one may be gone.
                 return;
             }
-            self.ledger.note(ensure(was_there, "services", || {
+            self.ledger.note(ensure(was_there, Oracle::Services, || {
                 format!("node {}: it was not there", self.host)
             }));
 
@@ -543,8 +549,12 @@ impl User {
     }
 
     /// Makes one call to host `to`, and returns whether it was answered.
-    pub(crate) async fn reaches(&self, node: &Node, to: u32) -> bool {
+    pub(crate) async fn reaches(&self, node: &Node, to: HostId) -> bool {
         let client = node.client::<Work>(id(to));
         self.call(node, &client, to, CallPlan::new(Manner::AtOnce, 100, PATIENCE)).await.is_ok()
     }
+}
+
+fn host_of_caller(cx: &Context) -> HostId {
+    HostId::new(u32::try_from(cx.caller().id.get() - 1).unwrap_or(0))
 }

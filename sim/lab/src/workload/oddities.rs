@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag::cluster::OnRuntime;
 use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag::{Builder, Bytes, Client, Context, Node, Status};
@@ -44,7 +45,7 @@ const LOOKS_EVERY: u32 = 15;
 /// The state that the simulated users of all nodes share.
 #[derive(Default)]
 pub(crate) struct WorkloadState {
-    nodes: Mutex<BTreeMap<u32, Node>>,
+    nodes: Mutex<BTreeMap<HostId, Node>>,
     /// The index plus 1 of the host whose `Guest` service is about to be removed, or 0 for none.
     rush: AtomicU32,
     is_over: AtomicBool,
@@ -60,7 +61,7 @@ impl WorkloadState {
         self.is_over.load(Ordering::SeqCst)
     }
 
-    pub(super) fn enter(&self, host: u32, node: &Node) {
+    pub(super) fn enter(&self, host: HostId, node: &Node) {
         let before = lock(&self.nodes).insert(host, node.clone());
         drop(before);
     }
@@ -71,24 +72,24 @@ impl WorkloadState {
         drop(nodes);
     }
 
-    fn node(&self, host: u32) -> Option<Node> {
+    fn node(&self, host: HostId) -> Option<Node> {
         lock(&self.nodes).get(&host).cloned()
     }
 
     /// Announces that `host` is about to remove its `Guest` service, so that a node can flood it.
-    pub(super) fn rush(&self, host: u32) {
-        self.rush.store(host + 1, Ordering::SeqCst);
+    pub(super) fn rush(&self, host: HostId) {
+        self.rush.store(host.get() + 1, Ordering::SeqCst);
     }
 
-    pub(super) fn take_rush(&self) -> Option<u32> {
-        self.rush.swap(0, Ordering::SeqCst).checked_sub(1)
+    pub(super) fn take_rush(&self) -> Option<HostId> {
+        self.rush.swap(0, Ordering::SeqCst).checked_sub(1).map(HostId::new)
     }
 
     /// Adds an inbound and an outbound interceptor to `builder` that call back into the node.
     pub(crate) fn watch(
         self: &Arc<Self>,
         builder: Builder<OnRuntime>,
-        host: u32,
+        host: HostId,
     ) -> Builder<OnRuntime> {
         let onlooker = || Onlooker { shared: self.clone(), host, looks: AtomicU32::new(0) };
         builder.interceptor(Role::Outbound, onlooker()).interceptor(Role::Inbound, onlooker())
@@ -98,7 +99,7 @@ impl WorkloadState {
 /// An interceptor that calls back into its node.
 struct Onlooker {
     shared: Arc<WorkloadState>,
-    host: u32,
+    host: HostId,
     looks: AtomicU32,
 }
 
@@ -149,7 +150,7 @@ impl Drop for LooksBack {
     fn drop(&mut self) {
         look_at(&self.node);
         if !self.user.shared.is_over() {
-            self.user.one_way(&self.node, (self.user.host + 1) % self.user.hosts, 32);
+            self.user.one_way(&self.node, self.user.host_after(1), 32);
         }
     }
 }
@@ -187,21 +188,21 @@ impl User {
     /// Blocks the thread of this user's process for 1 to `BLOCKED_MAX` ms, derived from call `id`.
     pub(super) fn blocks(&self, id: u64) {
         let millis = 1 + id % BLOCKED_MAX;
-        self.world.stall(self.host, millis * 1_000_000);
+        self.world.stall(self.host, Duration::from_millis(millis));
     }
 
     /// Makes a nested call back to the caller of `cx`, with `depth` reduced by one. Stops at
     /// depth 0.
     pub(super) async fn nests(&self, node: &Node, cx: &Context, depth: u8, len: usize) {
         let Some(depth) = depth.checked_sub(1) else { return };
-        let caller = u32::try_from(cx.caller().id.get() - 1).unwrap_or(0);
+        let caller = super::host_of_caller(cx);
         let client: Client<Work> = cx.client(cx.caller().id);
         // Ignore the result: the ledger checks the inner call separately.
         let _ = self.call(node, &client, caller, CallPlan { depth, ..nested(len) }).await;
     }
 
     /// Starts `RUSH` calls at once to the `Guest` service that host `to` is about to remove.
-    pub(super) fn rushes(&self, node: &Node, to: u32, open: &Arc<()>) {
+    pub(super) fn rushes(&self, node: &Node, to: HostId, open: &Arc<()>) {
         for _ in 0..RUSH {
             self.ask::<Guest>(node, to, CallPlan::new(Manner::AtOnce, 0, PATIENCE), open);
         }
@@ -209,7 +210,7 @@ impl User {
 
     /// Starts the awkward behaviour number `oddity` against host `to`: nested calls, an unpolled
     /// call, a dropped call, a burst of streams, or many held calls.
-    pub(super) fn is_odd(&self, node: &Node, to: u32, oddity: u32, open: &Arc<()>) {
+    pub(super) fn is_odd(&self, node: &Node, to: HostId, oddity: u32, open: &Arc<()>) {
         match oddity {
             1 => {
                 let len = match self.choose(17, Odds::up_to(NESTED_LOG_MAX + 1)) {
@@ -231,7 +232,7 @@ impl User {
     }
 
     /// Spawns a call that its caller drops after a random number of polls.
-    fn drops(&self, node: &Node, to: u32, open: &Arc<()>) {
+    fn drops(&self, node: &Node, to: HostId, open: &Arc<()>) {
         let times = 1 + self.choose(20, Odds::up_to(11));
 
         let user = self.clone();
@@ -248,7 +249,7 @@ impl User {
     }
 
     /// Makes this node and host `to` each open `BURST` streams to the other at once.
-    fn bursts(&self, node: &Node, to: u32, open: &Arc<()>) {
+    fn bursts(&self, node: &Node, to: HostId, open: &Arc<()>) {
         let other = self.shared.node(to);
         let user = Self { host: to, ..self.clone() };
         for number in 0..BURST {
@@ -261,7 +262,7 @@ impl User {
     }
 
     /// Spawns a task that makes many calls, polls each once, and awaits them a second later.
-    fn hoards(&self, node: &Node, to: u32, open: &Arc<()>) {
+    fn hoards(&self, node: &Node, to: HostId, open: &Arc<()>) {
         let size = self.choose(21, Odds { per_million: 300_000, most: 3 });
         let count = HOARDS[size as usize];
 

@@ -6,12 +6,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag::client::CallReader;
 use chinwag::messages::{Body, Layouts, Method, Received, Streaming};
 use chinwag::server::StreamHandler;
 use chinwag::{Client, Context, Incoming, Node, Outgoing, Status, Timestamp, View};
 use chinwag_sim::__internals::base::choices::Odds;
-use chinwag_sim::__internals::checker::ensure;
+use chinwag_sim::__internals::checker::{Oracle, ensure};
 use chinwag_sim::__internals::checker::views::id;
 use futures_util::future::{join, select};
 
@@ -215,7 +216,7 @@ impl Here {
         };
 
         let made = Timestamp::from_raw(talk.stamp);
-        ledger.note(ensure(made < cx.stamp(), "hlc_causality", || {
+        ledger.note(ensure(made < cx.stamp(), Oracle::HlcCausality, || {
             format!("a stream that was opened after {made} carries {}", cx.stamp())
         }));
         ledger.reaches(talk.id, self.user.run_of(&node));
@@ -236,7 +237,7 @@ impl Here {
 impl User {
     /// Spawns a streaming call to host `to`, with random parameters. `shape` 1 is an upload, 2 a
     /// download, and any other value streams both ways.
-    pub(super) fn streams(&self, node: &Node, to: u32, shape: u32, open: &Arc<()>) {
+    pub(super) fn streams(&self, node: &Node, to: HostId, shape: u32, open: &Arc<()>) {
         let talk = self.draw_talk();
         let patience = match self.choose(14, Odds { per_million: 400_000, most: 2 }) {
             0 => Some(PATIENCE),
@@ -284,7 +285,7 @@ impl User {
     }
 
     /// Makes one streaming call to host `to`, checks its deadline, and records it in the ledger.
-    async fn stream<M>(&self, node: &Node, to: u32, talk: Talk, patience: Option<Duration>)
+    async fn stream<M>(&self, node: &Node, to: HostId, talk: Talk, patience: Option<Duration>)
     where
         M: Method<Request = Talk, Reply = StreamReply> + Streaming<In: Piece, Out: Piece>,
         Work: StreamHandler<M>,
@@ -342,7 +343,7 @@ impl User {
         let took = answer.taken.to_native();
         let Talk { id, into, enough, .. } = *talk;
         let is_right = of == id && took == into.min(enough);
-        self.ledger.note(ensure(is_right, "rpc_answer", || {
+        self.ledger.note(ensure(is_right, Oracle::RpcAnswer, || {
             format!("call {id} of {into} chunks is answered with {of} and {took} chunks")
         }));
         Ok(())

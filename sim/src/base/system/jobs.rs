@@ -14,6 +14,7 @@ use std::time::Duration;
 use chinwag_core::time::{Instant, Now};
 
 use super::{IS_SIMULATED, System, unsimulated};
+use crate::base::host::HostId;
 
 /// The most sleeps that the jobs of an ended process get to finish. A job may loop for ever.
 const LAST_SLEEPS_MAX: usize = 2_000;
@@ -59,7 +60,7 @@ impl Turn {
 /// A job's thread that sleeps.
 #[derive(Debug)]
 pub(super) struct Sleeper {
-    host: Option<u32>,
+    host: Option<HostId>,
     /// The clocks of its host when the sleep began.
     began: Now,
     time: Duration,

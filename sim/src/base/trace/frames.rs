@@ -8,6 +8,8 @@ use chinwag_core::rpc::{Code, MAGIC};
 use chinwag_core::wire::Reader;
 use serde::Serialize;
 
+use crate::base::host::HostId;
+
 /// The length of a frame header and of a hello's prefix, in bytes. All parts of a frame are padded
 /// to a multiple of it.
 const UNIT: usize = 16;
@@ -73,7 +75,7 @@ pub struct Frame {
     pub call: Option<u32>,
     /// The index of the node that made the call.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub caller: Option<u32>,
+    pub caller: Option<HostId>,
     /// The number of the connection, unique within the simulated run.
     pub connection: u64,
     /// The status code if the frame is an error answer, and otherwise `None`.
@@ -123,7 +125,7 @@ pub struct Frames {
 /// The decoder's state for the bytes that one side of a connection sends.
 #[derive(Debug)]
 struct Side {
-    host: u32,
+    host: HostId,
     at: At,
     /// The buffered bytes of an incomplete header.
     kept: Vec<u8>,
@@ -145,7 +147,7 @@ enum At {
 impl Frames {
     /// Creates a decoder for the connection number `connection`, which the host `dialler` opened to
     /// the host `listener`.
-    pub fn new(connection: u64, dialler: u32, listener: u32) -> Self {
+    pub fn new(connection: u64, dialler: HostId, listener: HostId) -> Self {
         let side = |host| Side {
             host,
             at: At::Hello,

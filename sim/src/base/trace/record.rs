@@ -15,6 +15,8 @@ use serde::{Serialize, Serializer};
 use super::frames::{Frame, words};
 use super::short_digest;
 use crate::base::clock::{HostClock, WALL_START};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 
 /// The most records that a trace keeps, about 200 MB; older ones are dropped. One minute of 50 busy
 /// nodes produces a tenth of this.
@@ -23,12 +25,12 @@ pub const RECORDS_MAX: usize = 2_000_000;
 /// One event in the trace of a simulated run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Record {
-    /// The virtual time since the run began, in nanoseconds. JSON has it as `t`, in seconds.
+    /// The virtual time since the run began. JSON has it as `t`, in seconds.
     #[serde(rename = "t", serialize_with = "as_seconds")]
-    pub at: u64,
+    pub at: SimTime,
     /// The index of the affected node, from 0, or `None` for an event of the network.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub node: Option<u32>,
+    pub node: Option<HostId>,
     /// The kind of the record, with its details.
     #[serde(flatten)]
     pub what: RecordKind,
@@ -76,7 +78,7 @@ pub enum RecordKind {
     /// The node sends a payload.
     Send {
         /// The index of the node that the payload was sent to.
-        peer: u32,
+        peer: HostId,
         /// The number of the payload, unique within the simulated run.
         id: u64,
         /// The transport that carries the payload.
@@ -95,14 +97,14 @@ pub enum RecordKind {
     /// duplicate.
     Arrive {
         /// The index of the sending node.
-        peer: u32,
+        peer: HostId,
         /// The id of the payload, as in `Send`.
         id: u64,
     },
     /// The payload `id`, sent by the node, is lost.
     Drop {
         /// The index of the node that the payload was sent to.
-        peer: u32,
+        peer: HostId,
         /// The id of the payload, as in `Send`.
         id: u64,
         /// The reason for the loss, such as `loss`, `partition` or `nobody`.
@@ -111,7 +113,7 @@ pub enum RecordKind {
     /// The record of a member changes in the node's view.
     View {
         /// The index of the member whose record changes.
-        peer: u32,
+        peer: HostId,
         /// The member's new state.
         state: Belief,
         /// The epoch of the member's run.
@@ -137,9 +139,9 @@ pub enum RecordKind {
         /// The name of the fault's family.
         family: String,
         /// The affected nodes: a single node, the senders of a link, or one side of a partition.
-        from: Vec<u32>,
+        from: Vec<HostId>,
         /// The receivers of a link, or the other side of a partition.
-        to: Vec<u32>,
+        to: Vec<HostId>,
         /// A description of the fault.
         text: String,
     },
@@ -164,26 +166,26 @@ pub enum RecordKind {
 
 impl RecordKind {
     /// Returns the `Send` record for a datagram, or for a membership payload on a stream.
-    pub fn send(peer: u32, id: u64, way: Way, bytes: &[u8]) -> Self {
+    pub fn send(peer: HostId, id: u64, way: Way, bytes: &[u8]) -> Self {
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let digest = short_digest(bytes);
         Self::Send { peer, id, way, len, digest, says: says(bytes), frames: Vec::new() }
     }
 
     /// Returns the `Send` record for `bytes` written to a connection, which contain `frames`.
-    pub(crate) fn write(peer: u32, id: u64, bytes: &[u8], frames: Vec<Frame>) -> Self {
+    pub(crate) fn write(peer: HostId, id: u64, bytes: &[u8], frames: Vec<Frame>) -> Self {
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let digest = short_digest(bytes);
         Self::Send { peer, id, way: Way::Stream, len, digest, says: words(&frames), frames }
     }
 
     /// Returns the record of the payload `id`, which was dropped on its way to or from `peer`.
-    pub fn lost(peer: u32, id: u64, why: &str) -> Self {
+    pub fn lost(peer: HostId, id: u64, why: &str) -> Self {
         Self::Drop { peer, id, why: why.into() }
     }
 
     /// Returns the record of a node's belief `member` about the host `peer`.
-    pub fn view(peer: u32, member: &Member) -> Self {
+    pub fn view(peer: HostId, member: &Member) -> Self {
         let state = match member.state {
             State::Alive => Belief::Alive,
             State::Suspect => Belief::Suspect,
@@ -196,11 +198,11 @@ impl RecordKind {
         Self::View { peer, state, epoch, incarnation, why }
     }
 
-    /// Returns the `Clock` record with the offset and drift of `clock` at the virtual time `at`, in
-    /// nanoseconds.
-    pub fn clock(clock: &HostClock, at: u64) -> Self {
+    /// Returns the `Clock` record with the offset and drift of `clock` at the virtual time `at`.
+    pub fn clock(clock: &HostClock, at: SimTime) -> Self {
         let wall = clock.read(at).wall.as_nanos();
-        let ahead = i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at);
+        let ahead =
+            i128::from(wall) - i128::from(WALL_START.as_nanos()) - i128::from(at.as_nanos());
         let ahead_ns = i64::try_from(ahead).unwrap_or(i64::MAX);
         Self::Clock { ahead_ns, drift_ppm: clock.drift_ppm() }
     }
@@ -209,7 +211,7 @@ impl RecordKind {
     pub(crate) fn begin(
         number: usize,
         family: &str,
-        sides: (Vec<u32>, Vec<u32>),
+        sides: (Vec<HostId>, Vec<HostId>),
         text: String,
     ) -> Self {
         let fault = u32::try_from(number).unwrap_or(u32::MAX);
@@ -223,8 +225,8 @@ impl RecordKind {
     }
 }
 
-fn as_seconds<S: Serializer>(at: &u64, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_f64(std::time::Duration::from_nanos(*at).as_secs_f64())
+fn as_seconds<S: Serializer>(at: &SimTime, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64(at.as_secs_f64())
 }
 
 /// A bounded buffer of a run's trace records, which can be switched off.
@@ -245,13 +247,12 @@ impl Trace {
         self.is_on
     }
 
-    /// Adds a record at the virtual time `at`, in nanoseconds. Calls `what` only if records are
-    /// kept.
+    /// Adds a record at the virtual time `at`. Calls `what` only if records are kept.
     #[inline]
     pub fn record(
         &mut self,
-        at: u64,
-        node: impl Into<Option<u32>>,
+        at: SimTime,
+        node: impl Into<Option<HostId>>,
         what: impl FnOnce() -> RecordKind,
     ) {
         if self.is_on {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::frames::Frame;
 use super::record::{Belief, Record, RecordKind, Way};
+use crate::base::host::HostId;
 
 const PAGE: &str = include_str!("timeline.html");
 /// The placeholder in the HTML template that the trace's data replaces.
@@ -43,7 +44,7 @@ pub fn page(heading: &Heading, records: &[Record]) -> String {
 
 /// Returns the time of `record` in microseconds, which is precise enough for drawing.
 fn at(record: &Record) -> Value {
-    json!(record.at / 1_000)
+    json!(record.at.as_nanos() / 1_000)
 }
 
 /// The data of the timeline, in the form that the page's script reads. Times are microseconds.
@@ -62,7 +63,7 @@ struct Tables {
     views: Vec<Value>,
     /// One row per process: `[start, end or null, node, why it ended]`.
     lives: Vec<Value>,
-    running: BTreeMap<u32, usize>,
+    running: BTreeMap<HostId, usize>,
     /// One row per change of a clock: `[at, node, microseconds ahead, drift in parts per million]`.
     clocks: Vec<Value>,
     /// One row per fault: `[start, end or null, family, senders, receivers, text]`.
@@ -95,11 +96,11 @@ impl Tables {
 
         match &record.what {
             RecordKind::Start { .. } => {
-                self.running.insert(record.node.unwrap_or(0), self.lives.len());
+                self.running.insert(record.node.unwrap_or_default(), self.lives.len());
                 self.lives.push(json!([at, null, node, null]));
             }
             RecordKind::Stop { why } => {
-                if let Some(life) = self.running.remove(&record.node.unwrap_or(0)) {
+                if let Some(life) = self.running.remove(&record.node.unwrap_or_default()) {
                     self.lives[life][1] = at;
                     self.lives[life][3] = json!(why);
                 }
@@ -193,9 +194,10 @@ impl Tables {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::time::SimTime;
     use crate::base::trace::frames::{Kind, words};
 
-    fn record(at: u64, node: u32, what: RecordKind) -> Record {
+    fn record(at: SimTime, node: HostId, what: RecordKind) -> Record {
         Record { at: at * 1_000, node: Some(node), what }
     }
 

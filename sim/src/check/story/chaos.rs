@@ -1,9 +1,10 @@
 //! Turns a story's calls of `World::chaos` into numbered faults.
 
 use super::{Origin, StoryRun};
+use crate::base::host::HostId;
 use crate::check::hosts::no_host;
 use crate::check::outcome::SWARM_FIRST;
-use crate::checker::{Check, Violation, ensure};
+use crate::checker::{Check, Oracle, Violation, ensure};
 use crate::fault::{Action, Chaos, FaultKind, Scheduled, swarm};
 
 /// Whether a chaos can still decide the order of the hosts' first starts.
@@ -18,7 +19,9 @@ impl StoryRun<'_> {
     /// Draws the faults of the chaos that the story has asked for since the last call.
     pub(super) fn draw_chaos(&mut self, mut first_starts: FirstStarts) -> Check {
         for mut chaos in self.world.orders(|orders| std::mem::take(&mut orders.chaos)) {
-            ensure(!chaos.kinds.is_empty(), "test", || "`Chaos::without` leaves no kind".into())?;
+            ensure(!chaos.kinds.is_empty(), Oracle::Test, || {
+                "`Chaos::without` leaves no kind".into()
+            })?;
             remove_impossible_kinds(&mut chaos)?;
 
             // The table of coverage tells a kind that never happened from one that was left out.
@@ -49,15 +52,17 @@ impl StoryRun<'_> {
 
     fn draw_plan(&mut self, chaos: &Chaos) -> Result<Vec<Scheduled>, Violation> {
         let hosts = self.cluster.survey().hosts_for(chaos);
-        for &host in &chaos.exempt {
-            ensure((host as usize) < hosts.count, "test", || {
+        for host in chaos.exempt.iter().copied().map(HostId::new) {
+            ensure(host.index() < hosts.count, Oracle::Test, || {
                 format!("`Chaos::exempt`: {}", no_host(host, hosts.count))
             })?;
         }
-        ensure(!hosts.targets.is_empty(), "test", || "`Chaos::exempt` leaves no host".into())?;
+        ensure(!hosts.targets.is_empty(), Oracle::Test, || {
+            "`Chaos::exempt` leaves no host".into()
+        })?;
 
         let loses_hosts = chaos.kinds.contains(&FaultKind::LostHost);
-        ensure(!loses_hosts || self.cluster.processes.spare_hosts > 0, "test", || {
+        ensure(!loses_hosts || self.cluster.processes.spare_hosts > 0, Oracle::Test, || {
             "`FaultKind::LostHost` needs replacements: call `World::spare_hosts`".into()
         })?;
 
@@ -78,7 +83,7 @@ impl StoryRun<'_> {
         self.cluster.engine.with(|state| state.points.begin_chaos());
         let now = self.cluster.engine.now();
         for fault in std::mem::take(&mut self.held_faults) {
-            self.add(fault.delayed_by(now), Origin::Drawn);
+            self.add(fault.delayed_by(now.elapsed()), Origin::Drawn);
         }
     }
 }
@@ -89,7 +94,7 @@ fn remove_impossible_kinds(chaos: &mut Chaos) -> Check {
     chaos.kinds.retain(|kind| kind.has_effect_among(&allowed));
     chaos.remove_unwanted_crashes();
 
-    ensure(!chaos.kinds.is_empty(), "test", || {
+    ensure(!chaos.kinds.is_empty(), Oracle::Test, || {
         format!(
             "a chaos has only {allowed:?}, without the kinds that their rustdoc asks for. For a \
              kind that crashes hosts, allow `Kill` or `PowerOff`, or name it in `Chaos::with`"

@@ -1,4 +1,4 @@
-//! Draws the faults of a [`Chaos`]. Times are nanoseconds from its beginning.
+//! Draws the faults of a [`Chaos`]. Times count from its beginning.
 //!
 //! A draw enables a random subset of the kinds, because one kind can hide the bugs of another: a
 //! restart also repairs a stale table. Each enabled kind then comes at least once, and keeps
@@ -11,17 +11,18 @@ mod network;
 mod triggered;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use self::focus::Focus;
 use super::{Draw, MILLI, SECOND};
 use crate::base::choices::{Choices, Key, Odds, Site};
-use crate::base::clock::nanos;
+use crate::base::time::SimTime;
 use crate::fault::{Action, Chaos, Fault, FaultKind, HostFault, Nodes, OfChaos, Scheduled, Timed};
 
 /// The family number of the choices that concern all kinds. Those of the kinds follow it.
 const FAMILY_FIRST: u32 = 200;
 /// The factor by which a kind in focus comes more often than if it were the only kind.
-const FOCUS_SPEED_UP: u64 = 2;
+const FOCUS_SPEED_UP: u32 = 2;
 
 /// The hosts of the world at the time of a draw.
 pub(crate) struct Hosts {
@@ -40,11 +41,11 @@ pub(crate) fn plan(
     hosts: &Hosts,
     call: u32,
 ) -> Vec<Scheduled> {
-    let draw = Draw { call, ..Draw::new(choices, hosts.count, 0, FAMILY_FIRST) };
+    let draw = Draw { call, ..Draw::new(choices, hosts.count, Duration::ZERO, FAMILY_FIRST) };
     let mut planner = Planner {
         draw,
         hosts,
-        span: nanos(chaos.time),
+        span: chaos.time,
         allowed: chaos.kinds.clone(),
         focus: Focus::None,
         kind: FaultKind::StartOrder,
@@ -57,7 +58,7 @@ pub(crate) fn plan(
 
     // The faults of all counted kinds together come about every 1 to 6 s.
     let counted = kinds.iter().filter(|kind| !kind.comes_on_top()).count().max(1);
-    let overall_gap = planner.draw.scale(SECOND, 6 * SECOND);
+    let overall_gap = planner.draw.time(SECOND, 6 * SECOND);
 
     // Losses are drawn first, so that later faults can hit the replacements.
     let (losses, others): (Vec<_>, Vec<_>) =
@@ -66,7 +67,7 @@ pub(crate) fn plan(
         let mean_gap = if planner.focus.includes(kind) {
             overall_gap / FOCUS_SPEED_UP
         } else {
-            overall_gap * counted as u64
+            overall_gap * count(counted)
         };
         planner.add_kind(kind, mean_gap);
     }
@@ -76,13 +77,13 @@ pub(crate) fn plan(
 /// The time at which a fault begins, and the host that it mainly concerns.
 #[derive(Clone, Copy)]
 struct Spot {
-    at: u64,
+    at: SimTime,
     host: u32,
 }
 
 /// A spare host that runs in place of a lost one from the time `at`.
 struct Replacement {
-    at: u64,
+    at: SimTime,
     lost: u32,
     spare: u32,
 }
@@ -90,7 +91,7 @@ struct Replacement {
 struct Planner<'a> {
     draw: Draw<'a>,
     hosts: &'a Hosts,
-    span: u64,
+    span: Duration,
     /// The kinds that this draw may enable.
     allowed: BTreeSet<FaultKind>,
     focus: Focus,
@@ -102,13 +103,18 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    /// Returns the time at which the chaos ends.
+    fn end(&self) -> SimTime {
+        SimTime::after(self.span)
+    }
+
     fn choose(&mut self, family: u32, odds: Odds) -> u32 {
         let key = Key { site: Site::Family, who: family, whom: self.draw.call, nth: 0 };
         self.draw.choices.choose(key, odds)
     }
 
     /// Adds the faults of `kind`, which come about every `mean_gap`.
-    fn add_kind(&mut self, kind: FaultKind, mean_gap: u64) {
+    fn add_kind(&mut self, kind: FaultKind, mean_gap: Duration) {
         self.kind = kind;
         self.draw.family = family_of(kind);
         self.draw.nth = 0;
@@ -122,7 +128,7 @@ impl Planner<'_> {
             let first = edges.partition_point(|edge| edge.at < earliest);
             let end = edges.partition_point(|edge| edge.at <= latest);
             let spot = self.spot(earliest, latest, &edges[first..end]);
-            if spot.at >= self.span {
+            if spot.at >= self.end() {
                 return;
             }
 
@@ -132,9 +138,9 @@ impl Planner<'_> {
     }
 
     /// Returns the longest time between two faults of `kind`.
-    fn gap_max(&self, kind: FaultKind, mean_gap: u64) -> u64 {
+    fn gap_max(&self, kind: FaultKind, mean_gap: Duration) -> Duration {
         match kind {
-            FaultKind::LostHost => self.span / self.hosts.spares.len().max(1) as u64,
+            FaultKind::LostHost => self.span / count(self.hosts.spares.len().max(1)),
             // One of these stops most hosts.
             FaultKind::MassCrash | FaultKind::RollingRestart => 4 * mean_gap,
             // These find a bug only on the right host, at the right moment.
@@ -150,11 +156,11 @@ impl Planner<'_> {
     }
 
     /// Returns the earliest and the latest time for the first fault of the current kind.
-    fn first_times(&self, gap_max: u64) -> (u64, u64) {
+    fn first_times(&self, gap_max: Duration) -> (SimTime, SimTime) {
         match self.focus {
             Focus::Points { from, .. } if self.kind == FaultKind::FaultAtPoint => (from, from),
-            _ if begins_at_once(self.kind) => (0, 0),
-            _ => (0, gap_max.min(self.span * 8 / 10)),
+            _ if begins_at_once(self.kind) => (SimTime::ZERO, SimTime::ZERO),
+            _ => (SimTime::ZERO, SimTime::after(gap_max.min(self.span * 8 / 10))),
         }
     }
 
@@ -173,12 +179,12 @@ impl Planner<'_> {
 
     /// Draws the time and host of a fault. One in three closely follows one of `edges`, because
     /// many bugs need a second fault during a failover or a recovery.
-    fn spot(&mut self, earliest: u64, latest: u64, edges: &[Spot]) -> Spot {
-        let mut at = latest - self.draw.number(0, latest - earliest);
+    fn spot(&mut self, earliest: SimTime, latest: SimTime, edges: &[Spot]) -> Spot {
+        let mut at = latest - self.draw.uniform_time(Duration::ZERO, latest.since(earliest));
 
         if self.draw.one_in(3) && !edges.is_empty() {
             let edge = self.pick(edges);
-            at = latest.min(edge.at + self.draw.scale(MILLI / 4, 2 * SECOND));
+            at = latest.min(edge.at + self.draw.time(MILLI / 4, 2 * SECOND));
             if self.draw.one_in(2) && self.targets(at).contains(&edge.host) {
                 return Spot { at, host: edge.host };
             }
@@ -188,7 +194,7 @@ impl Planner<'_> {
     }
 
     /// Adds one occurrence of the current kind, and returns the earliest time for the next.
-    fn add_event(&mut self, spot: Spot) -> u64 {
+    fn add_event(&mut self, spot: Spot) -> SimTime {
         match self.kind {
             FaultKind::StartOrder => return self.start_order(),
             FaultKind::LongSilence => return self.long_silence(spot),
@@ -225,7 +231,7 @@ impl Planner<'_> {
     }
 
     /// Returns the hosts that may get a fault at the time `at`.
-    fn targets(&self, at: u64) -> Nodes {
+    fn targets(&self, at: SimTime) -> Nodes {
         let mut targets = self.hosts.targets.clone();
         for replacement in self.replacements.iter().take_while(|replacement| replacement.at <= at) {
             targets.retain(|host| *host != replacement.lost);
@@ -234,7 +240,7 @@ impl Planner<'_> {
         targets
     }
 
-    fn shuffled_targets(&mut self, at: u64) -> Nodes {
+    fn shuffled_targets(&mut self, at: SimTime) -> Nodes {
         let mut targets = self.targets(at);
         for last in 1..targets.len() {
             let other = self.index(last + 1);
@@ -253,33 +259,32 @@ impl Planner<'_> {
     }
 
     /// Draws the usual duration of a fault, on both sides of common timeouts.
-    fn duration(&mut self) -> u64 {
-        self.draw.scale(250 * MILLI, 30 * SECOND)
+    fn duration(&mut self) -> Duration {
+        self.draw.time(250 * MILLI, 30 * SECOND)
     }
 
     /// Adds `fault` for a usual duration. Most partitions and pauses outlast a lease or an election
     /// timeout, because their bugs need a failover.
-    fn add(&mut self, at: u64, fault: Fault) {
+    fn add(&mut self, at: SimTime, fault: Fault) {
         let may_be_long = matches!(self.kind, FaultKind::Partition | FaultKind::Pause);
         let is_long = may_be_long && self.draw.one_in(2);
-        let lasts =
-            if is_long { self.draw.scale(5 * SECOND, 18 * SECOND) } else { self.duration() };
+        let lasts = if is_long { self.draw.time(5 * SECOND, 18 * SECOND) } else { self.duration() };
         let until = at + lasts;
         self.push(Timed { at, until, fault }.into(), Action::Plain);
     }
 
     /// Adds a fault whose whole effect is `action`. The oracles see it as a lack of descriptors,
     /// which excuses no death either.
-    fn add_action(&mut self, Spot { at, host }: Spot, lasts: u64, action: Action) {
+    fn add_action(&mut self, Spot { at, host }: Spot, lasts: Duration, action: Action) {
         let timed = Timed { at, until: at + lasts, fault: Fault::NoDescriptors(host) };
         self.push(timed.into(), action);
     }
 
     /// Adds the part of `fault` that lies within the time of the chaos.
     fn push(&mut self, mut fault: Scheduled, action: Action) {
-        fault.timed.until = fault.timed.until.min(self.span);
+        fault.timed.until = fault.timed.until.min(self.end());
         fault.of_chaos = Some(OfChaos { kind: self.kind, action, trigger: None });
-        if fault.timed.at < self.span {
+        if fault.timed.at < self.end() {
             self.faults.push(fault);
         }
     }
@@ -288,6 +293,10 @@ impl Planner<'_> {
 /// Returns whether the first fault of `kind` comes at the beginning, to meet a program's start too.
 const fn begins_at_once(kind: FaultKind) -> bool {
     kind.is_background() || matches!(kind, FaultKind::FaultAtPoint | FaultKind::CrashAfterError)
+}
+
+fn count(len: usize) -> u32 {
+    u32::try_from(len).expect("there are few kinds and hosts")
 }
 
 const fn family_of(kind: FaultKind) -> u32 {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use super::{Draw, MILLI, SECOND};
 use crate::base::choices::Choices;
+use crate::base::time::SimTime;
 use crate::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Timed};
 
 /// The offset of this swarm's family numbers, which keeps them apart from the ordinary swarm's.
 const FAMILY_FIRST: u32 = 100;
-/// Draws a random plan of rare faults for `nodes` nodes. Each fault ends within `span` nanoseconds,
-/// or never.
-pub fn plan(choices: &mut dyn Choices, nodes: usize, span: u64) -> Plan {
+/// Draws a random plan of rare faults for `nodes` nodes. Each fault ends within `span`, or never.
+pub fn plan(choices: &mut dyn Choices, nodes: usize, span: Duration) -> Plan {
     let mut draw = Draw::new(choices, nodes, span, FAMILY_FIRST);
     draw.planes();
     draw.names();
@@ -59,7 +59,11 @@ impl Draw<'_> {
     fn addresses(&mut self) {
         for _ in 0..self.family(200_000, 3) {
             let node = self.node();
-            self.faults.push(Timed { at: 0, until: u64::MAX, fault: Fault::Ipv6(node) });
+            self.faults.push(Timed {
+                at: SimTime::ZERO,
+                until: SimTime::NEVER,
+                fault: Fault::Ipv6(node),
+            });
         }
 
         for kind in 0..4 {

@@ -14,9 +14,11 @@ use tokio::runtime::{Builder, Handle, RngSeed, RuntimeMetrics, TaskMeta, event_l
 use tokio::task::{Id, coop};
 
 use super::BLOCKS_MAX;
+use crate::base::host::HostId;
 use crate::base::panics::{self, Panic};
 use crate::base::pool::{isolated, lock};
 use crate::base::system::jobs::{self, Turn};
+use crate::base::time::SimTime;
 use crate::base::{exits, system};
 use crate::node::observer::Scope;
 use crate::node::spin::Polls;
@@ -148,13 +150,13 @@ impl EventLoop {
         self.yields_at.store(operation, Relaxed);
     }
 
-    /// Sets the time, in nanoseconds, that is recorded for the next polls.
-    pub(super) fn set_true_time(&self, now: u64) {
+    /// Sets the time that is recorded for the next polls.
+    pub(super) fn set_true_time(&self, now: SimTime) {
         lock(&self.activity).now = now;
     }
 
     /// Returns the unfinished tasks, as those of `host`.
-    pub(super) fn waiting_tasks(&self, host: Option<u32>) -> Vec<WaitingTask> {
+    pub(super) fn waiting_tasks(&self, host: Option<HostId>) -> Vec<WaitingTask> {
         lock(&self.activity).tasks.values().map(|task| WaitingTask { host, ..*task }).collect()
     }
 
@@ -258,7 +260,7 @@ impl Drop for EventLoop {
 /// The facts that tokio's hooks report about the tasks of one runtime.
 #[derive(Default)]
 struct Activity {
-    now: u64,
+    now: SimTime,
     tasks: BTreeMap<Id, WaitingTask>,
     has_spawned: bool,
     has_used_real_disk: bool,

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
+use crate::base::host::HostId;
 use crate::base::panics::Panic;
+use crate::base::time::SimTime;
 use crate::node::waiting::WaitingTask;
 
 pub(crate) struct EventLoop(!);
@@ -31,11 +33,11 @@ impl EventLoop {
         match self.0 {}
     }
 
-    pub(super) fn set_true_time(&self, _: u64) {
+    pub(super) fn set_true_time(&self, _: SimTime) {
         match self.0 {}
     }
 
-    pub(super) fn waiting_tasks(&self, _: Option<u32>) -> Vec<WaitingTask> {
+    pub(super) fn waiting_tasks(&self, _: Option<HostId>) -> Vec<WaitingTask> {
         match self.0 {}
     }
 

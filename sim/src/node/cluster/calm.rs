@@ -4,12 +4,15 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+
 use chinwag::Node;
 
 use super::Cluster;
 use crate::base::choices::Tape;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Trace;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::checker::Check;
 use crate::checker::tally::Tally;
 use crate::network::{AddressBook, FIRST_PORT};
@@ -29,8 +32,8 @@ pub struct Recording {
 }
 
 impl Cluster {
-    /// Runs the cluster up to and including the time `until`, in nanoseconds.
-    pub fn run_until(&mut self, until: u64) -> Check {
+    /// Runs the cluster up to and including the time `until`.
+    pub fn run_until(&mut self, until: SimTime) -> Check {
         while self.step(until)? {}
         self.engine.with(|state| state.env.now = until.max(state.env.now));
         Ok(())
@@ -42,23 +45,23 @@ impl Cluster {
     }
 
     /// Returns the port on which the node of `host` listens.
-    pub fn port(&self, host: u32) -> u16 {
+    pub fn port(&self, host: HostId) -> u16 {
         FIRST_PORT + self.processes[host].port_offset
     }
 
     /// Returns the last address that the node on `observer` has reported for the host `subject`.
-    pub fn known_addr(&self, observer: u32, subject: u32) -> Option<SocketAddr> {
+    pub fn known_addr(&self, observer: HostId, subject: HostId) -> Option<SocketAddr> {
         let process = self.processes[observer].process.as_ref()?;
         process.known.get(&subject).copied()
     }
 
     /// Returns the healthy hosts: their node runs, is not leaving, and is not paused or blocked.
-    pub fn well(&self) -> Vec<u32> {
+    pub fn well(&self) -> Vec<HostId> {
         self.processes.hosts().filter(|&host| self.processes.is_well(&self.engine, host)).collect()
     }
 
     /// Returns the healthy hosts with their nodes.
-    pub fn well_nodes(&self) -> Vec<(u32, &Node)> {
+    pub fn well_nodes(&self) -> Vec<(HostId, &Node)> {
         self.processes.well_nodes(&self.engine)
     }
 
@@ -76,7 +79,7 @@ impl Cluster {
     }
 
     /// Checks that the ended node of `host` has left no task or socket behind.
-    pub fn nothing_is_left(&self, host: u32) -> Check {
+    pub fn nothing_is_left(&self, host: HostId) -> Check {
         self.judge().nothing_is_left(host)
     }
 

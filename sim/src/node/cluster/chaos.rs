@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::lifecycle::Power;
 use super::{Cluster, clocks};
+use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{Action, FaultKind, OfChaos};
 use crate::node::events::Step;
@@ -18,7 +19,7 @@ impl Cluster {
             return false;
         }
 
-        if let Some(host) = self.faults.timed(number).fault.node() {
+        if let Some(host) = self.faults.timed(number).fault.host() {
             if !self.admit_on(host, number, action) {
                 return false;
             }
@@ -37,7 +38,7 @@ impl Cluster {
 
     /// Returns whether the `action` of fault `number` is possible on `host` now. If it is not, the
     /// fault is postponed or dropped.
-    fn admit_on(&mut self, host: u32, number: usize, action: Action) -> bool {
+    fn admit_on(&mut self, host: HostId, number: usize, action: Action) -> bool {
         let survey = self.survey();
         let is_possible = match action {
             _ if !self.processes.is_in_service(host) => false,
@@ -77,7 +78,7 @@ impl Cluster {
         self.reschedule(number);
 
         // Ready tasks run before a scheduled step, and would complete an interrupted send.
-        if trigger.delay == 0 {
+        if trigger.delay.is_zero() {
             self.begin(number);
         }
     }
@@ -92,7 +93,7 @@ impl Cluster {
             Action::FailOperation => "error",
             Action::DamageByte { .. } => "disk",
             Action::StallTasks => {
-                let host = self.faults.timed(number).fault.node().expect("an action has a host");
+                let host = self.faults.timed(number).fault.host().expect("an action has a host");
                 self.engine.with(|state| state.stalls.begin_fault(host, number));
                 "stalls"
             }
@@ -104,15 +105,15 @@ impl Cluster {
         self.record(|| format!("begins: {scheduled}"));
         self.oracles.deaths.fault(&scheduled.timed, false);
 
-        let record = || RecordKind::begin(number, family, fault.sides(), scheduled.to_string());
-        self.engine.trace(fault.node(), record);
+        let record = || RecordKind::begin(number, family, fault.hosts(), scheduled.to_string());
+        self.engine.trace(fault.host(), record);
         true
     }
 
     /// Undoes or completes the action of fault `number`, which ends now.
     pub(super) fn end_action(&mut self, number: usize) {
         let timed = self.faults.timed(number);
-        let Some(host) = timed.fault.node() else { return };
+        let Some(host) = timed.fault.host() else { return };
 
         match self.faults.action(number) {
             Action::WrongClock => self.engine.with(|state| {
@@ -138,7 +139,7 @@ impl Cluster {
 
     /// Arms a power cut of chaos that waits for a write of `host`, if there is one. A node that
     /// the world builds cannot crash in its start, so its cuts are disarmed until it runs.
-    pub(super) fn arm_power_cut(&self, host: u32) {
+    pub(super) fn arm_power_cut(&self, host: HostId) {
         let can_crash = self.processes.are_programs() || self.survey().runs(host);
         let due = self.faults.crashes_due.iter().copied();
 
@@ -146,7 +147,7 @@ impl Cluster {
             let timed = self.faults.timed(number);
             if !can_crash {
                 self.engine.with(|state| state.disks.of(host).disarm_power_cut(number));
-            } else if timed.fault.node() == Some(host) && timed.until > self.engine.now() {
+            } else if timed.fault.host() == Some(host) && timed.until > self.engine.now() {
                 self.engine
                     .with(|state| state.disks.of(host).arm_early_power_cut(&mut state.env, number));
             }
@@ -155,7 +156,7 @@ impl Cluster {
 
     /// Damages a byte on `host`, and returns whether it could. All damage stays on one host,
     /// because no program survives the loss of every copy.
-    fn damage_byte(&mut self, host: u32, place: u64) -> bool {
+    fn damage_byte(&mut self, host: HostId, place: u64) -> bool {
         if self.faults.damaged_host.is_some_and(|damaged| damaged != host) {
             return false;
         }
@@ -171,7 +172,7 @@ impl Cluster {
 
     /// Ends the earlier fault of the clock of `host`, so that errors do not add up. Scales a skew
     /// to the nodes' `drift_max`.
-    fn prepare_wrong_clock(&mut self, number: usize, host: u32, kind: FaultKind) {
+    fn prepare_wrong_clock(&mut self, number: usize, host: HostId, kind: FaultKind) {
         if let Some(earlier) = self.clocks.replace(host, number) {
             self.end(earlier);
         }
@@ -192,7 +193,7 @@ impl Cluster {
     // ---- lost hosts ----
 
     /// Cuts the power of `host` for fault `number`, and keeps it from ever starting again.
-    pub(super) fn lose(&mut self, host: u32, number: usize) {
+    pub(super) fn lose(&mut self, host: HostId, number: usize) {
         self.crash(host, number);
         // A crash spares a node whose start is under way.
         if std::mem::take(&mut self.processes[host].is_starting) {
@@ -205,7 +206,7 @@ impl Cluster {
         site.crashed_without_node_by = None;
     }
 
-    fn replace(&mut self, lost: u32, spare: u32) {
+    fn replace(&mut self, lost: HostId, spare: HostId) {
         self.engine.with(|state| {
             state.names.move_all(lost, spare);
             let original = state.host_state(lost).replaces.unwrap_or(lost);

@@ -6,12 +6,14 @@ use std::time::Duration;
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
 
 use crate::base::clock::{HostClock, nanos};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::fault::{Fault, Timed};
 
 /// The latest fault of each host's clock, and the range of the nodes' `drift_max`.
 pub(super) struct WrongClocks {
     /// The number of the fault, by host.
-    faults: BTreeMap<u32, usize>,
+    faults: BTreeMap<HostId, usize>,
     /// The lowest `drift_max` of any node, or the default if that is lower.
     lowest_drift_max: Duration,
     /// The highest `drift_max` of any node, or the default if that is higher.
@@ -30,7 +32,7 @@ impl Default for WrongClocks {
 
 impl WrongClocks {
     /// Records that fault `number` makes the clock of `host` wrong, and returns the earlier one.
-    pub(super) fn replace(&mut self, host: u32, number: usize) -> Option<usize> {
+    pub(super) fn replace(&mut self, host: HostId, number: usize) -> Option<usize> {
         self.faults.insert(host, number)
     }
 
@@ -60,8 +62,8 @@ impl WrongClocks {
 }
 
 /// Takes back from `clock` the step of the fault `timed`, and its drift until the true time `now`.
-pub(super) fn correct(clock: &mut HostClock, timed: &Timed, now: u64) {
+pub(super) fn correct(clock: &mut HostClock, timed: &Timed, now: SimTime) {
     let Fault::Clock { step_ms, drift_ppm, .. } = timed.fault else { return };
-    let drifted = ((now - timed.at).cast_signed() * drift_ppm).div_euclid(1_000_000);
+    let drifted = (nanos(now.since(timed.at)).cast_signed() * drift_ppm).div_euclid(1_000_000);
     clock.step_nanos(-step_ms * 1_000_000 - drifted);
 }

@@ -1,13 +1,15 @@
 //! Begins and ends the faults of a [`Cluster`]'s plan.
 
+use std::time::Duration;
+
 use super::Cluster;
-use crate::base::clock::nanos;
+use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{Action, Fault, Return, Scheduled, Timed};
 use crate::node::events::Step;
 
-/// Nanoseconds by which a leave is postponed each time the `HangsUp` defect finds no call to break.
-const PUTS_OFF_FOR: u64 = 100_000;
+/// The time by which a leave is postponed each time the `HangsUp` defect finds no call to break.
+const PUTS_OFF_FOR: Duration = Duration::from_micros(100);
 
 impl Cluster {
     /// Begins fault `number`, unless it must wait or is no longer wanted.
@@ -24,7 +26,7 @@ impl Cluster {
         self.faults.set_begun(number);
         self.auditor.fault_begins(self.engine.now(), self.faults.timed(number));
 
-        if let Some(host) = self.faults.timed(number).fault.node()
+        if let Some(host) = self.faults.timed(number).fault.host()
             && let Some(of_host) = self.faults.of_host(number)
         {
             self.begin_host_fault(number, host, of_host);
@@ -40,14 +42,14 @@ impl Cluster {
         self.record(|| format!("begins: {}", describe(&scheduled)));
         self.oracles.deaths.fault(&scheduled.timed, self.faults.plan.is_mild());
 
-        let is_up = fault.node().is_some_and(|host| self.survey().runs(host));
+        let is_up = fault.host().is_some_and(|host| self.survey().runs(host));
         self.engine.with(|state| {
-            state.env.record(fault.node(), || fault.record(number));
+            state.env.record(fault.host(), || fault.record(number));
             state.begin_fault(number, fault);
 
             let env = &mut state.env;
             if let Fault::Flap { every, .. } = *fault {
-                env.schedule(env.now + nanos(every).max(1), Step::Flap(number));
+                env.schedule(env.now + every.max(Duration::from_nanos(1)), Step::Flap(number));
             }
             if (is_up && fault.applies_at_once()) || matches!(fault, Fault::TakeOver { .. }) {
                 env.network.count_fault(fault.family());
@@ -56,17 +58,18 @@ impl Cluster {
 
         match *fault {
             Fault::Crash { node, .. } | Fault::RestartBehind { node, .. } => {
-                self.crash(node, number);
+                self.crash(HostId::new(node), number);
             }
             Fault::Twin { node, .. } | Fault::Foreign(node) if is_up => {
-                self.crash(node, number);
-                self.put_in(node, fault);
+                self.crash(HostId::new(node), number);
+                self.put_in(HostId::new(node), fault);
             }
             // A grace period also runs out during a pause.
             Fault::Leave(_) if self.processes.supervisor().is_some() => self.command(number),
             Fault::Leave(node) | Fault::Metadata(node) | Fault::Broadcast(node) => {
-                if self.engine.is_paused(node) {
-                    self.processes[node].commands.push(number);
+                let host = HostId::new(node);
+                if self.engine.is_paused(host) {
+                    self.processes[host].commands.push(number);
                 } else {
                     self.command(number);
                 }
@@ -87,7 +90,7 @@ impl Cluster {
             let env = &mut state.env;
             if env.now < until && !self.faults.is_over(number) {
                 env.network.flap(number);
-                env.schedule(env.now + nanos(every).max(1), Step::Flap(number));
+                env.schedule(env.now + every.max(Duration::from_nanos(1)), Step::Flap(number));
             }
         });
     }
@@ -113,13 +116,13 @@ impl Cluster {
         }
         self.remove_effects(number, fault);
         self.auditor.fault_ends(self.engine.now(), &scheduled.timed);
-        self.engine.trace(fault.node(), || RecordKind::end(number));
+        self.engine.trace(fault.host(), || RecordKind::end(number));
 
         self.resume_process(number, fault);
     }
 
     fn remove_effects(&self, number: usize, fault: &Fault) {
-        if let Some(host) = fault.node()
+        if let Some(host) = fault.host()
             && self.faults.of_host(number).is_some()
         {
             self.engine.with(|state| {
@@ -133,18 +136,18 @@ impl Cluster {
 
     /// Restarts the process that `fault` has ended, or gives one that it has paused its commands.
     fn resume_process(&mut self, number: usize, fault: &Fault) {
-        if let Some(host) = fault.node()
+        if let Some(host) = fault.host()
             && let Some(how) = fault.comes_back()
         {
             self.come_back(host, number, how);
         }
 
         match *fault {
-            Fault::Leave(host) => self.come_back(host, number, Return::default()),
+            Fault::Leave(host) => self.come_back(HostId::new(host), number, Return::default()),
             Fault::FullPause(node) | Fault::Suspend { node, .. }
-                if !self.engine.is_paused(node) =>
+                if !self.engine.is_paused(HostId::new(node)) =>
             {
-                for number in std::mem::take(&mut self.processes[node].commands) {
+                for number in std::mem::take(&mut self.processes[HostId::new(node)].commands) {
                     self.command(number);
                 }
             }

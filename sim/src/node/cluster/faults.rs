@@ -1,13 +1,16 @@
 //! [`Faults`]: the plan of a run, and how far each of its faults has come.
 //!
-//! A fault's *number* is its index in the plan. Times are nanoseconds of true time.
+//! A fault's *number* is its index in the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::fault::{Action, Fault, FaultKind, HostFault, OfChaos, Plan, Scheduled, Timed, Trigger};
 
 /// The time after which a step of a rolling restart checks again whether it may begin.
-const TURN_CHECKED_EVERY: u64 = 100_000_000;
+const TURN_CHECKED_EVERY: Duration = Duration::from_millis(100);
 
 /// The faults of a run, and the operator's actions.
 #[derive(Default)]
@@ -20,13 +23,13 @@ pub(crate) struct Faults {
     /// The number of faults of each kind that chaos has begun.
     pub(crate) begun: BTreeMap<FaultKind, u64>,
     /// The host that a rolling restart has asked to leave last.
-    pub(super) restarted_last: Option<u32>,
+    pub(super) restarted_last: Option<HostId>,
     /// The one host on which bytes are damaged.
-    pub(super) damaged_host: Option<u32>,
+    pub(super) damaged_host: Option<HostId>,
     /// The time at which an incident last ended.
-    pub(super) incident_ended_at: u64,
+    pub(super) incident_ended_at: SimTime,
     /// The time of the last `calm`, unless the story has stopped a process since then.
-    pub(super) calm_at: Option<u64>,
+    pub(super) calm_at: Option<SimTime>,
     /// Whether a fault has ever begun, or the story has stopped a process.
     pub(super) is_disturbed: bool,
 }
@@ -117,7 +120,8 @@ impl Faults {
         }
 
         let is_crash = fault.comes_back().is_some() && fault.puts_in().is_none();
-        *until == u64::MAX && ((is_given && is_crash) || matches!(fault, Fault::Offset { .. }))
+        *until == SimTime::NEVER
+            && ((is_given && is_crash) || matches!(fault, Fault::Offset { .. }))
     }
 
     // ---- its progress ----
@@ -138,7 +142,7 @@ impl Faults {
 
     /// Returns whether a step for the end of fault `number` still applies. A fault that was
     /// postponed, or waits for its trigger, gets another step.
-    pub(super) fn is_end_due(&self, number: usize, now: u64) -> bool {
+    pub(super) fn is_end_due(&self, number: usize, now: SimTime) -> bool {
         now >= self.timed(number).until && !self.entries[number].is_unfired
     }
 
@@ -153,7 +157,7 @@ impl Faults {
 
     /// Moves fault `number` to a later time, and returns whether that is still `before` the given
     /// one. Otherwise the fault is dropped.
-    pub(super) fn postpone(&mut self, number: usize, before: u64) -> bool {
+    pub(super) fn postpone(&mut self, number: usize, before: SimTime) -> bool {
         let timed = &mut self.plan.faults[number];
         timed.at += TURN_CHECKED_EVERY;
         timed.until = before.min(timed.until + TURN_CHECKED_EVERY);
@@ -167,7 +171,12 @@ impl Faults {
 
     /// Moves fault `number` to the time that its trigger has decided `now`, and returns the
     /// trigger. `point` is the point that has fired it, if any.
-    pub(super) fn fire(&mut self, number: usize, now: u64, point: Option<&'static str>) -> Trigger {
+    pub(super) fn fire(
+        &mut self,
+        number: usize,
+        now: SimTime,
+        point: Option<&'static str>,
+    ) -> Trigger {
         let entry = &mut self.entries[number];
         entry.is_unfired = false;
         let mark = entry.of_chaos.as_mut();
@@ -175,7 +184,7 @@ impl Faults {
         trigger.at_point.name = point;
 
         let timed = &mut self.plan.faults[number];
-        let lasts = timed.until - timed.at;
+        let lasts = timed.until.since(timed.at);
         timed.at = now + trigger.delay;
         timed.until = trigger.before.min(timed.at + lasts).max(timed.at);
         *trigger
@@ -183,7 +192,7 @@ impl Faults {
 
     /// Counts fault `number` and sets its times, if it is a power cut of chaos that happens `now`.
     /// Returns its new end.
-    pub(super) fn record_power_cut(&mut self, number: usize, now: u64) -> Option<u64> {
+    pub(super) fn record_power_cut(&mut self, number: usize, now: SimTime) -> Option<SimTime> {
         let Action::CutInWrite { down_for } = self.action(number) else { return None };
         self.count_begun(FaultKind::PowerOffInWrite);
 
@@ -206,12 +215,12 @@ impl Faults {
     }
 
     /// Returns whether no incident has been active after `time`.
-    pub(super) fn is_faultless_since(&self, time: u64) -> bool {
+    pub(super) fn is_faultless_since(&self, time: SimTime) -> bool {
         self.incident_ended_at <= time && !self.active().any(|(number, _)| self.is_incident(number))
     }
 
     /// Returns whether a loss that is not over yet has `spare` as its replacement.
-    pub(super) fn reserves(&self, spare: u32) -> bool {
+    pub(super) fn reserves(&self, spare: HostId) -> bool {
         let mut numbers = 0..self.next_number();
         numbers.any(|number| self.action(number) == Action::Loss { spare } && !self.is_over(number))
     }

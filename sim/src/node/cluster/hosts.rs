@@ -1,15 +1,18 @@
 //! Operations of tests on single hosts: start, restart, kill, power cut and disk faults.
 
+use std::time::Duration;
+
 use super::Cluster;
 use super::faults::Source;
 use super::lifecycle::Power;
+use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
 use crate::fault::{Action, DiskFault, HostFault, Scheduled};
 use crate::node::disks::SyncTime;
 use crate::node::events::Step;
 
-/// Nanoseconds that a power cut waits for a disk write before it happens anyway.
-const WAITS_FOR_WRITE: u64 = 1_000_000_000;
+/// The time that a power cut waits for a disk write before it happens anyway.
+const WAITS_FOR_WRITE: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Schedules a fault that a test names itself. TCP segments are lost with exactly the fault's
@@ -43,7 +46,7 @@ impl Cluster {
 
     /// Starts a process on `host` unless one runs there, and ends the fault that kept it down. If
     /// `restarts` is set, a running process is killed first.
-    pub(crate) fn start_now(&mut self, host: u32, restarts: bool) {
+    pub(crate) fn start_now(&mut self, host: HostId, restarts: bool) {
         if !self.processes.is_in_service(host) {
             // A program that has failed may have needed this spare host.
             self.unexplained_exit = None;
@@ -66,17 +69,17 @@ impl Cluster {
     }
 
     /// Kills all that runs on `host`, by a fault of the plan that ends at once.
-    fn kill_for_restart(&mut self, host: u32) {
+    fn kill_for_restart(&mut self, host: HostId) {
         if self.survey().runs(host) || self.engine.uses_tokio() {
             let now = self.engine.now();
-            let kill = Scheduled::of_host(now, now, host, HostFault::Kill);
+            let kill = Scheduled::of_host(now, now, host.get(), HostFault::Kill);
             let number = self.add_fault(kill, Source::Given);
             self.begin(number);
         }
     }
 
     /// Begins fault `number`, which is `fault` of `host`.
-    pub(super) fn begin_host_fault(&mut self, number: usize, host: u32, fault: HostFault) {
+    pub(super) fn begin_host_fault(&mut self, number: usize, host: HostId, fault: HostFault) {
         let text = self.faults.scheduled(number).to_string();
         self.record(|| format!("begins: {text}"));
         self.record_excuse(number, fault);
@@ -121,7 +124,7 @@ impl Cluster {
         }
     }
 
-    fn apply_host_fault(&mut self, number: usize, host: u32, fault: HostFault) {
+    fn apply_host_fault(&mut self, number: usize, host: HostId, fault: HostFault) {
         match fault {
             HostFault::Disk(fault) => self.engine.with(|state| {
                 state.disks.of(host).begin_fault(&mut state.env, number, fault);
@@ -145,7 +148,7 @@ impl Cluster {
         if !self.faults.crashes_due.remove(&number) {
             return;
         }
-        let Some(host) = self.faults.timed(number).fault.node() else { return };
+        let Some(host) = self.faults.timed(number).fault.host() else { return };
 
         self.record(|| format!("host {host} loses power"));
         if let Some(until) = self.faults.record_power_cut(number, self.engine.now()) {

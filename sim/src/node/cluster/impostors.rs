@@ -7,14 +7,15 @@ use chinwag::error::StartError;
 
 use super::Cluster;
 use super::processes::Post;
+use crate::base::host::HostId;
 use crate::checker::views::id;
-use crate::checker::{Check, Violation};
+use crate::checker::{Check, Oracle, Violation};
 use crate::fault::{Fault, Impostor};
 
 impl Cluster {
     /// Starts the impostor of `fault`, if it has one, on `host`, whose own process has just
     /// crashed.
-    pub(super) fn put_in(&mut self, host: u32, fault: &Fault) {
+    pub(super) fn put_in(&mut self, host: HostId, fault: &Fault) {
         let Some(impostor) = fault.puts_in() else { return };
         self.engine.start(host);
         let runtime = self.engine.runtime(host);
@@ -30,7 +31,7 @@ impl Cluster {
     }
 
     /// Kills the impostor on `host`, if fault `number` is one that starts an impostor.
-    pub(super) fn put_out(&mut self, host: u32, number: usize) {
+    pub(super) fn put_out(&mut self, host: HostId, number: usize) {
         if self.faults.timed(number).fault.puts_in().is_some() {
             self.engine.kill(host, true);
             let impostor = self.processes[host].impostor.take();
@@ -40,9 +41,13 @@ impl Cluster {
 
     /// Stores the impostor that has started on `host`, or fails if it did not start. An impostor
     /// with another node's id also runs the `boot` callback.
-    pub(super) fn take_impostor(&mut self, host: u32, started: Result<Node, StartError>) -> Check {
+    pub(super) fn take_impostor(
+        &mut self,
+        host: HostId,
+        started: Result<Node, StartError>,
+    ) -> Check {
         let failed = |error: String| Violation {
-            oracle: "start",
+            oracle: Oracle::Start,
             detail: format!("the other process in the place of host {host}: {error}"),
         };
         let node = started.map_err(|error| failed(error.to_string()))?;

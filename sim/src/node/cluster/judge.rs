@@ -1,15 +1,19 @@
-//! [`Judge`]: the oracles for programs. Times are nanoseconds of true time.
+//! [`Judge`]: the oracles for programs.
+
+use std::time::Duration;
 
 use super::crash_loop::EXCUSED_FOR;
 use super::supervised::Exit;
 use super::survey::Survey;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::checker::finding::Finding;
-use crate::checker::{Check, Violation, ensure};
+use crate::checker::{Check, Oracle, Violation, ensure};
 
 /// The time after its end for which a fault excuses a failed shutdown.
-const FAULT_EXCUSES_FOR: u64 = 30_000_000_000;
+const FAULT_EXCUSES_FOR: Duration = Duration::from_secs(30);
 /// The time for which the restart of a peer excuses it.
-const RESTART_EXCUSES_FOR: u64 = 10_000_000_000;
+const RESTART_EXCUSES_FOR: Duration = Duration::from_secs(10);
 /// The last line of a crash loop's report, for a story without `calm`.
 const EXPECTED_ERRORS_ADVICE: &str =
     "\n  If the story expects these errors, await `world.calm().converges_within(..)` after them.";
@@ -37,10 +41,10 @@ impl Judge<'_> {
 
     // ---- starts ----
 
-    pub(super) fn program_failure(self, host: u32, error: &str) -> Violation {
+    pub(super) fn program_failure(self, host: HostId, error: &str) -> Violation {
         let advice = self.0.faults.advice_on_exits();
         let detail = format!("the program on host {host} fails: {error}{advice}");
-        Violation { oracle: "start", detail }
+        Violation { oracle: Oracle::Start, detail }
     }
 
     /// Fails if a program still cannot start well after `calm`. It is for the end of a story, which
@@ -58,7 +62,7 @@ impl Judge<'_> {
             {
                 let detail =
                     format!("the program on host {host} cannot start after `calm`: it {text}");
-                return Err(Violation { oracle: "start", detail });
+                return Err(Violation { oracle: Oracle::Start, detail });
             }
         }
         Ok(())
@@ -104,21 +108,23 @@ impl Judge<'_> {
 
     /// Returns the time at which the last host has first become ready, unless the story has ever
     /// disturbed its hosts. Until then, a program may fail because it needs a peer.
-    fn undisturbed_since(self) -> Option<u64> {
+    fn undisturbed_since(self) -> Option<SimTime> {
         let Survey { engine, faults, processes, .. } = self.0;
         if faults.is_disturbed {
             return None;
         }
 
         let ready_at = |host| engine.with(|state| state.host_state(host).first_ready_at);
-        processes.in_service().try_fold(0, |latest, host| Some(ready_at(host)?.max(latest)))
+        processes
+            .in_service()
+            .try_fold(SimTime::ZERO, |latest, host| Some(ready_at(host)?.max(latest)))
     }
 
     // ---- shutdowns ----
 
     /// Returns whether the cluster is healthy, and no earlier fault has left the process of `host`
     /// a broken file or connection. Call it when the process is asked to terminate.
-    pub(super) fn is_fit_for_shutdown(self, host: u32) -> bool {
+    pub(super) fn is_fit_for_shutdown(self, host: HostId) -> bool {
         let Survey { engine, faults, processes, .. } = self.0;
         let is_harmed = engine
             .with(|state| state.disks.of(host).has_failed || state.tcp.holds_broken_stream(host));
@@ -131,11 +137,11 @@ impl Judge<'_> {
 
     /// Judges a shutdown that was asked of a fit process `at` that time, and has failed. `how` is a
     /// phrase such as `exits with the error: no database`.
-    pub(super) fn check_failed_shutdown(self, host: u32, at: u64, how: &str) -> Check {
+    pub(super) fn check_failed_shutdown(self, host: HostId, at: SimTime, how: &str) -> Check {
         let Survey { faults, processes, .. } = self.0;
         let mut peers = processes.in_service().filter(|peer| *peer != host);
         let peers_have_run = peers.all(|peer| self.has_run_steadily(peer, at));
-        if !peers_have_run || !faults.is_faultless_since(at.saturating_sub(FAULT_EXCUSES_FOR)) {
+        if !peers_have_run || !faults.is_faultless_since(at - FAULT_EXCUSES_FOR) {
             return Ok(());
         }
 
@@ -147,7 +153,7 @@ impl Judge<'_> {
     }
 
     /// Returns whether `host` runs and stays, and has not restarted since shortly before `at`.
-    fn has_run_steadily(self, host: u32, at: u64) -> bool {
+    fn has_run_steadily(self, host: HostId, at: SimTime) -> bool {
         let started_at = self.0.processes[host].supervised.started_at;
         let is_first = self.0.engine.process_number(host) == 0;
         let is_settled = is_first || started_at + RESTART_EXCUSES_FOR <= at;
@@ -156,7 +162,7 @@ impl Judge<'_> {
 
     /// Fails if `host` still has a task or a socket. Skips the check if a test has taken the host's
     /// runtime, because the leftovers may then belong to the test.
-    pub(crate) fn nothing_is_left(self, host: u32) -> Check {
+    pub(crate) fn nothing_is_left(self, host: HostId) -> Check {
         let engine = self.0.engine;
         if engine.is_shared(host) {
             return Ok(());
@@ -164,7 +170,7 @@ impl Judge<'_> {
 
         let tasks = engine.tasks_of(host);
         let sockets = engine.sockets_of(host);
-        ensure(tasks == 0 && sockets == 0, "leaks", || {
+        ensure(tasks == 0 && sockets == 0, Oracle::Leaks, || {
             let names = engine.with(|state| state.scheduler.tasks.names_of(host)).join(" ");
             format!(
                 "host {host} was shut down and left {tasks} tasks and {sockets} sockets: {names}"

@@ -7,6 +7,7 @@ use chinwag::{Builder, Node, NodeId, Timestamp};
 use super::processes::Post;
 use super::{Cluster, Startup};
 use crate::base::choices::Site;
+use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
 use crate::checker::views::id;
@@ -27,7 +28,7 @@ impl Cluster {
     // ---- starts ----
 
     /// Starts a process on `host`, if one may start there.
-    pub(super) fn start(&mut self, host: u32) {
+    pub(super) fn start(&mut self, host: HostId) {
         if !self.may_start(host) {
             return;
         }
@@ -57,7 +58,7 @@ impl Cluster {
     }
 
     /// Returns whether `host` is present, and has no process that a new one must not replace.
-    fn may_start(&self, host: u32) -> bool {
+    fn may_start(&self, host: HostId) -> bool {
         let site = &self.processes[host];
         if site.is_lost {
             return false;
@@ -70,7 +71,7 @@ impl Cluster {
     }
 
     /// Builds a node on `host`, whose clock begins at `floor` or later.
-    fn start_node(&mut self, host: u32, floor: Timestamp) {
+    fn start_node(&mut self, host: HostId, floor: Timestamp) {
         let builder = self.builder(host, id(host)).clock_floor(floor);
         self.limit_skew(simulated::drift_max(&builder));
 
@@ -80,10 +81,12 @@ impl Cluster {
     }
 
     /// Returns the configured builder for a node with `id` on `host`.
-    pub(super) fn builder(&self, host: u32, id: NodeId) -> Builder<OnRuntime> {
+    pub(super) fn builder(&self, host: HostId, id: NodeId) -> Builder<OnRuntime> {
         let port = FIRST_PORT + self.processes[host].port_offset;
-        let seeds =
-            (0..self.hosts().min(SEEDS)).map(|seed| format!("{}:{FIRST_PORT}", host_name(seed)));
+        let seeds = self
+            .hosts()
+            .take_while(|seed| seed.get() < SEEDS)
+            .map(|seed| format!("{}:{FIRST_PORT}", host_name(seed)));
         let data_center =
             self.engine.with(|state| state.env.network.regions.data_center(host).to_owned());
 
@@ -97,7 +100,7 @@ impl Cluster {
     }
 
     /// Restarts `host`, whose process has ended, once the fault `number` is over.
-    pub(super) fn restart_after(&mut self, host: u32, number: usize) {
+    pub(super) fn restart_after(&mut self, host: HostId, number: usize) {
         self.processes[host].crashed_by = Some(number);
         if self.faults.is_over(number) {
             self.come_back(host, number, Return::default());
@@ -105,7 +108,7 @@ impl Cluster {
     }
 
     /// Restarts the process on `host`, if fault `number` is the one that ended it.
-    pub(super) fn come_back(&mut self, host: u32, number: usize, how: Return) {
+    pub(super) fn come_back(&mut self, host: HostId, number: usize, how: Return) {
         let site = &mut self.processes[host];
         if site.crashed_without_node_by == Some(number) {
             self.engine.start(host);
@@ -126,7 +129,7 @@ impl Cluster {
     // ---- ends ----
 
     /// Drops the node of `host`, and records its end in the oracles and the trace.
-    pub(super) fn stopped(&mut self, host: u32, truth: Truth, why: &str) {
+    pub(super) fn stopped(&mut self, host: HostId, truth: Truth, why: &str) {
         self.oracles.deaths.is(host, truth);
         self.engine.trace(host, || RecordKind::Stop { why: why.into() });
         self.processes.set_process(&self.engine, host, None);
@@ -134,7 +137,7 @@ impl Cluster {
 
     /// Ends the process of a node that has left or shut down on command. If the node has ended
     /// itself, its process runs on until the next start or crash, as a real program may.
-    pub(crate) fn exit_if_ordered(&mut self, host: u32) {
+    pub(crate) fn exit_if_ordered(&mut self, host: HostId) {
         if self.processes[host].exits {
             self.exit(host);
         }
@@ -142,7 +145,7 @@ impl Cluster {
 
     /// Ends the process in which the last node of `host` ran, because a program and tokio's tasks
     /// do not end with the node.
-    pub(super) fn exit(&mut self, host: u32) {
+    pub(super) fn exit(&mut self, host: HostId) {
         let has_own_tasks = self.engine.uses_tokio() || self.processes.are_programs();
         if self.processes.runs_last_started(&self.engine, host) && has_own_tasks {
             self.kill(host, Power::Stays);
@@ -150,7 +153,7 @@ impl Cluster {
     }
 
     /// Crashes the process of `host` for fault `number`, by a kill or a power cut.
-    pub(super) fn crash(&mut self, host: u32, number: usize) {
+    pub(super) fn crash(&mut self, host: HostId, number: usize) {
         let named_power = self.faults.of_host(number).map(|fault| match fault {
             HostFault::Kill => Power::Stays,
             _ => Power::Fails,
@@ -180,14 +183,14 @@ impl Cluster {
         self.stopped(host, Truth::Down(self.engine.now()), "crash");
     }
 
-    fn draw_power(&self, host: u32) -> Power {
+    fn draw_power(&self, host: HostId) -> Power {
         match self.engine.with(|state| state.env.choose(Site::PowerCut, host, 0, POWER_CUT)) {
             0 => Power::Stays,
             _ => Power::Fails,
         }
     }
 
-    pub(super) fn run_crash_hooks(&self, host: u32) {
+    pub(super) fn run_crash_hooks(&self, host: HostId) {
         for hook in &self.on_crash {
             self.engine.enter(Some(host), || hook(host));
         }
@@ -195,7 +198,7 @@ impl Cluster {
 
     /// Keeps `host`, which is already down, from restarting before the end of fault `number`. It
     /// overrides only the supervisor and chaos, whose restarts a story cannot foresee.
-    pub(super) fn keep_down(&mut self, host: u32, number: usize) {
+    pub(super) fn keep_down(&mut self, host: HostId, number: usize) {
         let site = &mut self.processes[host];
         let outlasts_chaos = site.crashed_by.is_some_and(|earlier| {
             self.faults.of_chaos(earlier).is_some()
@@ -209,7 +212,7 @@ impl Cluster {
     }
 
     /// Crashes a host on which no node runs. It can still lose its tokio tasks, or its power.
-    fn crash_without_node(&mut self, host: u32, number: usize, power: Power) {
+    fn crash_without_node(&mut self, host: HostId, number: usize, power: Power) {
         let has_tasks =
             self.engine.with(|state| state.scheduler.uses_tokio && state.host_state(host).is_up);
         if has_tasks {
@@ -223,7 +226,7 @@ impl Cluster {
     }
 
     /// Ends all tasks and sockets of `host`, and logs the data that its disk has lost.
-    pub(super) fn kill(&mut self, host: u32, power: Power) {
+    pub(super) fn kill(&mut self, host: HostId, power: Power) {
         self.processes[host].supervised.termination = None;
         self.end_stack(host);
         self.engine.kill(host, power == Power::Stays);
@@ -239,7 +242,7 @@ impl Cluster {
 
     /// Warns if `host`, which has lost power, has used `tokio::fs`. A simulated power cut does not
     /// affect real files.
-    fn warn_of_real_disk(&self, host: u32) {
+    fn warn_of_real_disk(&self, host: HostId) {
         let mut state = self.engine.inner().state();
         if state.host_state(host).has_used_real_disk {
             let warning = format!(

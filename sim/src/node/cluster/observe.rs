@@ -9,21 +9,22 @@ use chinwag::{Node, Timestamp, Watch};
 use super::processes::{Post, Process};
 use super::watcher::Watcher;
 use super::{Cluster, Startup};
+use crate::base::host::HostId;
 use crate::base::panics::Panic;
 use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
 use crate::checker::finding::Finding;
-use crate::checker::{Check, Violation};
+use crate::checker::{Check, Oracle, Violation};
 
 impl Cluster {
     /// Runs the oracles on everything that a poll of a task on `host` may have changed.
-    pub(super) fn observe(&mut self, host: u32) -> Check {
+    pub(super) fn observe(&mut self, host: HostId) -> Check {
         let is_well = |host| self.processes.is_well(&self.engine, host);
         self.auditor.check(self.engine.now(), &is_well)?;
 
         if let Some((host, words)) = self.engine.with(|state| state.diagnostics.panics.pop()) {
             let detail = format!("a task of host {host}: {words}");
-            return Err(Violation { oracle: "panic", detail });
+            return Err(Violation { oracle: Oracle::Panic, detail });
         }
 
         self.take_started_members(host)?;
@@ -38,7 +39,7 @@ impl Cluster {
     }
 
     /// Runs the oracles on the node of `host`, and notices its end.
-    pub(super) fn observe_node(&mut self, host: u32) -> Check {
+    pub(super) fn observe_node(&mut self, host: HostId) -> Check {
         let Some(mut process) = self.processes[host].process.take() else { return Ok(()) };
         let watcher = Watcher {
             host,
@@ -61,7 +62,7 @@ impl Cluster {
     }
 
     /// Records the end of the node on `host` if it has left by itself. Returns whether it has.
-    pub(super) fn stop_if_left(&mut self, host: u32) -> bool {
+    pub(super) fn stop_if_left(&mut self, host: HostId) -> bool {
         let Some(process) = &self.processes[host].process else { return false };
         if process.is_ending || !simulated::has_left(&process.node) {
             return false;
@@ -73,7 +74,7 @@ impl Cluster {
     }
 
     /// Judges a `panic` that chinwag has caught on `host`, or in a call from the story.
-    pub(crate) fn check_caught_panic(&mut self, host: Option<u32>, panic: &Panic) -> Check {
+    pub(crate) fn check_caught_panic(&mut self, host: Option<HostId>, panic: &Panic) -> Check {
         let owner = host.map_or("that the story calls".into(), |host| format!("of host {host}"));
         let place = panic.place.as_deref().unwrap_or("an unknown place");
         let detail = format!("a handler {owner} panics at {place}: {}", panic.message);
@@ -88,7 +89,7 @@ impl Cluster {
         let Some(node) = self.oracles.tamper.take_deaf_host(self.engine.now()) else { return };
 
         let others = self.processes.hosts().filter(|&other| other != node);
-        self.engine.cut_for_ever(others.collect(), node);
+        self.engine.cut_for_ever(&others.collect::<Vec<_>>(), node);
     }
 
     /// Processes the queued results of starts, leaves and shutdowns. Drops those of dead processes.
@@ -114,8 +115,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn take_started(&mut self, host: u32, started: Result<(Node, Watch), StartError>) -> Check {
-        let failed = |detail| Violation { oracle: "start", detail };
+    fn take_started(&mut self, host: HostId, started: Result<(Node, Watch), StartError>) -> Check {
+        let failed = |detail| Violation { oracle: Oracle::Start, detail };
         let (node, watch) =
             started.map_err(|error| failed(format!("host {host} does not start: {error}")))?;
         self.record_start(host, &node);
@@ -129,9 +130,9 @@ impl Cluster {
     }
 
     /// Records the start of `node` in the oracles and the trace.
-    pub(super) fn record_start(&mut self, host: u32, node: &Node) {
+    pub(super) fn record_start(&mut self, host: HostId, node: &Node) {
         self.oracles.started(host);
-        self.auditor.view_changes(host, self.processes.hosts().end, &node.members());
+        self.auditor.view_changes(host, self.processes.hosts().len(), &node.members());
 
         self.engine.with(|state| state.env.record_clock(host));
         self.engine.inner().state().diagnostics.activity.hosts_by_id.insert(node.id(), host);
@@ -140,7 +141,7 @@ impl Cluster {
     }
 
     /// Makes `node` the node of `host`.
-    pub(super) fn adopt(&mut self, host: u32, node: Node, watch: Watch) {
+    pub(super) fn adopt(&mut self, host: HostId, node: Node, watch: Watch) {
         let site = &mut self.processes[host];
         site.is_starting = false;
         let keeps_clock = std::mem::take(&mut site.keeps_clock);
@@ -158,7 +159,7 @@ impl Cluster {
     }
 
     /// Runs the `boot` callback for the started `node`, in the context of its host and runtime.
-    pub(super) fn boot(&self, node: &Node, host: u32) -> Result<(), String> {
+    pub(super) fn boot(&self, node: &Node, host: HostId) -> Result<(), String> {
         let Startup::Node { boot, .. } = &self.setup.startup else { return Ok(()) };
         self.engine.enter(Some(host), || node.runtime().enter(|| boot(node, host)))
     }

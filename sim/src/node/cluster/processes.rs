@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::ops::{Index, IndexMut, Range};
+use std::ops::{Index, IndexMut};
 use std::sync::{Arc, Mutex};
 
 use chinwag::error::StartError;
@@ -11,6 +11,7 @@ use chinwag_core::membership::{Snapshot, State};
 
 use super::setup::{HasReturned, Setup, Startup};
 use super::supervised::{Supervised, Terminations};
+use crate::base::host::HostId;
 use crate::base::pool::lock;
 use crate::checker::agreement::HostView;
 use crate::network::SEEDS;
@@ -23,7 +24,7 @@ pub(crate) struct Processes {
     programs: Option<Programs>,
     sites: Vec<Operated>,
     /// Unprocessed results of spawned tasks, as `(host, process number, result)`.
-    post: Arc<Mutex<Vec<(u32, u32, Post)>>>,
+    post: Arc<Mutex<Vec<(HostId, u32, Post)>>>,
     /// The number of hosts, counted from the last, that start only on command.
     pub(crate) spare_hosts: usize,
     /// Whether a node has started or stopped. The reader of this flag clears it.
@@ -49,7 +50,7 @@ pub(super) struct Process {
     /// Whether the cluster has ordered the node to leave or shut down. A `Post` reports the end.
     pub(super) is_ending: bool,
     /// The address of each peer in this node's latest event about it, by host. Dead peers stay.
-    pub(super) known: BTreeMap<u32, SocketAddr>,
+    pub(super) known: BTreeMap<HostId, SocketAddr>,
 }
 
 /// The cluster's record of one host: its process, and the state that outlives a restart.
@@ -116,8 +117,8 @@ impl Processes {
         }
     }
 
-    pub(super) fn hosts(&self) -> Range<u32> {
-        0..u32::try_from(self.sites.len()).unwrap_or(u32::MAX)
+    pub(super) fn hosts(&self) -> impl ExactSizeIterator<Item = HostId> + DoubleEndedIterator + use<> {
+        HostId::all(self.sites.len())
     }
 
     /// Returns whether the hosts run programs, which start their own nodes.
@@ -132,44 +133,44 @@ impl Processes {
     // ---- one host ----
 
     /// Returns the node on `host`, if one runs there.
-    pub(super) fn node(&self, host: u32) -> Option<&Node> {
+    pub(super) fn node(&self, host: HostId) -> Option<&Node> {
         self[host].process.as_ref().map(|process| &process.node)
     }
 
-    pub(crate) fn is_lost(&self, host: u32) -> bool {
+    pub(crate) fn is_lost(&self, host: HostId) -> bool {
         self[host].is_lost
     }
 
     /// Returns whether `host` starts only at the end of a fault.
-    pub(crate) fn is_kept_down(&self, host: u32) -> bool {
+    pub(crate) fn is_kept_down(&self, host: HostId) -> bool {
         self[host].crashed_by.is_some()
     }
 
     /// Returns whether `host` is neither lost, nor a spare one that has never started.
-    pub(super) fn is_in_service(&self, host: u32) -> bool {
-        let is_spare = host as usize >= self.sites.len() - self.spare_hosts;
+    pub(super) fn is_in_service(&self, host: HostId) -> bool {
+        let is_spare = host.index() >= self.sites.len() - self.spare_hosts;
         !self.is_lost(host) && (!is_spare || self[host].started_in.is_some())
     }
 
     /// Returns whether a node or a program runs on `host`.
-    pub(super) fn runs(&self, engine: &Engine, host: u32) -> bool {
+    pub(super) fn runs(&self, engine: &Engine, host: HostId) -> bool {
         self.node(host).is_some() || (self.are_programs() && self.runs_last_started(engine, host))
     }
 
     /// Returns whether the last process that the cluster has started on `host` still runs.
-    pub(super) fn runs_last_started(&self, engine: &Engine, host: u32) -> bool {
+    pub(super) fn runs_last_started(&self, engine: &Engine, host: HostId) -> bool {
         self[host].started_in == Some(engine.process_number(host))
     }
 
     /// Returns whether the program of `host` runs, and has not completed its start.
-    pub(super) fn is_program_starting(&self, engine: &Engine, host: u32) -> bool {
+    pub(super) fn is_program_starting(&self, engine: &Engine, host: HostId) -> bool {
         let Some(Programs { has_returned, .. }) = &self.programs else { return false };
         self.runs_last_started(engine, host) && !self[host].exits && !has_returned(host)
     }
 
     /// Returns whether `host` is healthy: its node runs, is not leaving, and is neither paused nor
     /// blocked from I/O. Network faults are not considered.
-    pub(super) fn is_well(&self, engine: &Engine, host: u32) -> bool {
+    pub(super) fn is_well(&self, engine: &Engine, host: HostId) -> bool {
         let Operated { process, stack, .. } = &self[host];
         let has_node = process.as_ref().is_some_and(|process| !process.has_left);
         let has_stack = stack.as_ref().is_some_and(|view| view.local().state != State::Left);
@@ -177,13 +178,13 @@ impl Processes {
     }
 
     /// Tells the engine whether a point may crash `host`. Call it when its process has changed.
-    pub(super) fn update_can_crash(&self, engine: &Engine, host: u32) {
+    pub(super) fn update_can_crash(&self, engine: &Engine, host: HostId) {
         let runs = self.runs(engine, host);
         engine.inner().state().host_state(host).can_crash = runs;
     }
 
     /// Replaces the node of `host`, after its start or its end.
-    pub(super) fn set_process(&mut self, engine: &Engine, host: u32, process: Option<Process>) {
+    pub(super) fn set_process(&mut self, engine: &Engine, host: HostId, process: Option<Process>) {
         self.has_new_nodes = true;
         self[host].process = process;
         self.update_can_crash(engine, host);
@@ -195,7 +196,7 @@ impl Processes {
     pub(super) fn spawn(
         &self,
         engine: &Engine,
-        host: u32,
+        host: HostId,
         work: impl Future<Output = Post> + Send + 'static,
     ) {
         let post = self.post.clone();
@@ -209,22 +210,22 @@ impl Processes {
     // ---- all hosts ----
 
     /// Takes the results of the spawned tasks, each with its host and the number of its process.
-    pub(super) fn take_post(&self) -> Vec<(u32, u32, Post)> {
+    pub(super) fn take_post(&self) -> Vec<(HostId, u32, Post)> {
         std::mem::take(&mut *lock(&self.post))
     }
 
-    pub(super) fn in_service(&self) -> impl Iterator<Item = u32> {
+    pub(super) fn in_service(&self) -> impl Iterator<Item = HostId> {
         self.hosts().filter(|host| self.is_in_service(*host))
     }
 
     /// Returns the nodes of the [healthy](Self::is_well) hosts.
-    pub(super) fn well_nodes(&self, engine: &Engine) -> Vec<(u32, &Node)> {
+    pub(super) fn well_nodes(&self, engine: &Engine) -> Vec<(HostId, &Node)> {
         let well = self.hosts().filter(|&host| self.is_well(engine, host));
         well.filter_map(|host| Some((host, self.node(host)?))).collect()
     }
 
     /// Returns the views of the nodes and the stacks of the [healthy](Self::is_well) hosts.
-    pub(super) fn well_views(&self, engine: &Engine) -> Vec<(u32, &dyn HostView)> {
+    pub(super) fn well_views(&self, engine: &Engine) -> Vec<(HostId, &dyn HostView)> {
         let view_of = |host| -> Option<&dyn HostView> {
             match self.node(host) {
                 Some(node) => Some(node),
@@ -235,7 +236,7 @@ impl Processes {
         well.filter_map(|host| Some((host, view_of(host)?))).collect()
     }
 
-    pub(super) fn other_host_with(&self, id: NodeId, host: u32) -> Option<u32> {
+    pub(super) fn other_host_with(&self, id: NodeId, host: HostId) -> Option<HostId> {
         let has_id = |other| self.node(other).is_some_and(|node| node.id() == id);
         self.hosts().find(|&other| other != host && has_id(other))
     }
@@ -271,17 +272,17 @@ impl Processes {
     }
 }
 
-impl Index<u32> for Processes {
+impl Index<HostId> for Processes {
     type Output = Operated;
 
-    fn index(&self, host: u32) -> &Operated {
-        &self.sites[host as usize]
+    fn index(&self, host: HostId) -> &Operated {
+        &self.sites[host]
     }
 }
 
-impl IndexMut<u32> for Processes {
-    fn index_mut(&mut self, host: u32) -> &mut Operated {
-        &mut self.sites[host as usize]
+impl IndexMut<HostId> for Processes {
+    fn index_mut(&mut self, host: HostId) -> &mut Operated {
+        &mut self.sites[host]
     }
 }
 

@@ -5,11 +5,12 @@ use chinwag::Node;
 
 use super::processes::Post;
 use super::{Cluster, Program};
+use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
-use crate::checker::{Check, ensure};
+use crate::checker::{Check, Oracle, ensure};
 
 impl Cluster {
-    pub(super) fn start_program(&self, host: u32, program: Program) {
+    pub(super) fn start_program(&self, host: HostId, program: Program) {
         // Do not report the program's own tasks and sockets as leaks of its node.
         self.engine.with(|state| state.host_state(host).is_shared = true);
         self.processes.update_can_crash(&self.engine, host);
@@ -19,7 +20,7 @@ impl Cluster {
     }
 
     /// Ends the program on `host`, if one runs. It has no node that could shut down first.
-    pub(super) fn end_program(&mut self, host: u32) {
+    pub(super) fn end_program(&mut self, host: HostId) {
         if self.survey().runs(host) {
             self.exit(host);
             self.processes[host].is_starting = false;
@@ -28,7 +29,7 @@ impl Cluster {
     }
 
     /// Registers with the oracles the nodes that the program on `host` started in its last poll.
-    pub(super) fn take_started_members(&mut self, host: u32) -> Check {
+    pub(super) fn take_started_members(&mut self, host: HostId) -> Check {
         let members = std::mem::take(&mut self.engine.inner().state().programs.started_members);
         for member in members {
             // The power may have failed during that poll.
@@ -39,7 +40,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn take_started_member(&mut self, host: u32, member: StartedMember) -> Check {
+    fn take_started_member(&mut self, host: HostId, member: StartedMember) -> Check {
         let StartedMember { node, watch, cluster, drift_max, .. } = member;
 
         // The program's earlier node may have ended in the same poll.
@@ -55,8 +56,8 @@ impl Cluster {
     }
 
     /// Fails unless `host` has no other node, and all nodes so far have named this `cluster`.
-    fn check_new_member(&mut self, host: u32, cluster: &str) -> Check {
-        ensure(self.node(host).is_none_or(|old| old.runtime().has_ended()), "start", || {
+    fn check_new_member(&mut self, host: HostId, cluster: &str) -> Check {
+        ensure(self.node(host).is_none_or(|old| old.runtime().has_ended()), Oracle::Start, || {
             format!(
                 "the program on host {host} starts a second node while its first one runs: give \
                  each member a host of its own"
@@ -64,7 +65,7 @@ impl Cluster {
         })?;
 
         let first = self.processes.cluster_name.get_or_insert_with(|| cluster.to_owned());
-        ensure(first == cluster, "start", || {
+        ensure(first == cluster, Oracle::Start, || {
             format!(
                 "the program on host {host} names its cluster {cluster:?}, and an earlier one \
                  {first:?}: a world has one cluster"
@@ -73,7 +74,7 @@ impl Cluster {
     }
 
     /// Records the id and the name that the program on `host` has given its `node`.
-    fn identify(&mut self, host: u32, node: &Node) {
+    fn identify(&mut self, host: HostId, node: &Node) {
         if self.processes.other_host_with(node.id(), host).is_some() {
             self.oracles.views.identities.add_duplicate(node.id());
         }

@@ -6,21 +6,22 @@ use chinwag::cluster::OnRuntime;
 use chinwag::runtime::BoxFuture;
 use chinwag::{Builder, Config, Node};
 
+use crate::base::host::HostId;
 use crate::node::supervisor::Supervisor;
 
 /// A callback that sets up a node after each start of its process. It gets the host's index.
-pub type Boot = Arc<dyn Fn(&Node, u32) -> Result<(), String> + Send + Sync>;
+pub type Boot = Arc<dyn Fn(&Node, HostId) -> Result<(), String> + Send + Sync>;
 /// A callback that adjusts a node's builder before the node starts. It gets the host's index.
-pub type Configure = Arc<dyn Fn(Builder<OnRuntime>, u32) -> Builder<OnRuntime> + Send + Sync>;
+pub type Configure = Arc<dyn Fn(Builder<OnRuntime>, HostId) -> Builder<OnRuntime> + Send + Sync>;
 
 /// A callback for an event of a process, such as a crash. It gets the host's index.
-pub(crate) type Hook = Arc<dyn Fn(u32) + Send + Sync>;
+pub(crate) type Hook = Arc<dyn Fn(HostId) + Send + Sync>;
 
 /// The code of a process from its start to its exit, given the host's index.
-pub(crate) type Program = Arc<dyn Fn(u32) -> BoxFuture<Result<(), String>> + Send + Sync>;
+pub(crate) type Program = Arc<dyn Fn(HostId) -> BoxFuture<Result<(), String>> + Send + Sync>;
 
 /// A callback that tells whether the running program of a host has completed its start.
-pub(crate) type HasReturned = Arc<dyn Fn(u32) -> bool + Send + Sync>;
+pub(crate) type HasReturned = Arc<dyn Fn(HostId) -> bool + Send + Sync>;
 
 /// The way in which a process starts.
 #[derive(Clone)]
@@ -60,5 +61,5 @@ pub struct Setup {
     /// Whether the run records a trace.
     pub traces: bool,
     /// The hosts on which no node is ever started.
-    pub absent: Vec<u32>,
+    pub absent: Vec<HostId>,
 }

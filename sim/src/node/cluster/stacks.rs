@@ -3,13 +3,14 @@
 use chinwag_core::membership::State;
 
 use super::Cluster;
+use crate::base::host::HostId;
 use crate::checker::Check;
 use crate::checker::deaths::Truth;
 use crate::node::state::StackReport;
 
 impl Cluster {
     /// Runs the oracles on the reports that the program on `host` has made in its last poll.
-    pub(super) fn take_stack_reports(&mut self, host: u32) -> Check {
+    pub(super) fn take_stack_reports(&mut self, host: HostId) -> Check {
         let reports = std::mem::take(&mut self.engine.inner().state().programs.stack_reports);
         for report in reports {
             // The power may have failed during that poll.
@@ -20,7 +21,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn take_stack_report(&mut self, host: u32, report: StackReport) -> Check {
+    fn take_stack_report(&mut self, host: HostId, report: StackReport) -> Check {
         let StackReport { view, word, events } = report;
         let now = self.engine.now();
         if self.processes[host].stack.is_none() {
@@ -43,7 +44,7 @@ impl Cluster {
     }
 
     /// Records the end of the stack on `host`, if its process had one.
-    pub(super) fn end_stack(&mut self, host: u32) {
+    pub(super) fn end_stack(&mut self, host: HostId) {
         let Some(view) = self.processes[host].stack.take() else { return };
         let has_left = view.local().state == State::Left;
         let truth = if has_left { Truth::Left } else { Truth::Down(self.engine.now()) };

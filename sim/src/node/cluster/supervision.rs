@@ -1,14 +1,14 @@
 //! The work of a [`Supervisor`]: it asks processes to terminate, kills them after their grace
-//! period, and restarts those that end. Times are nanoseconds of true time.
+//! period, and restarts those that end.
 
 use super::Cluster;
 use super::crash_loop::Failure;
 use super::lifecycle::Power;
 use super::supervised::{Exit, SETTLES_WITHIN, Termination};
-use crate::base::clock::nanos;
+use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
 use crate::checker::deaths::Truth;
-use crate::checker::{Check, ensure};
+use crate::checker::{Check, Oracle, ensure};
 use crate::fault::Concern;
 use crate::node::events::Step;
 use crate::node::supervisor::Supervisor;
@@ -25,7 +25,7 @@ struct Ending<'a> {
 
 impl Cluster {
     /// Asks the running process of `host` to terminate, for the leave with this `number`.
-    pub(super) fn terminate(&mut self, host: u32, number: usize, supervisor: Supervisor) {
+    pub(super) fn terminate(&mut self, host: HostId, number: usize, supervisor: Supervisor) {
         let fault = self.survey().outlasting_leave(host, number).unwrap_or(number);
         if let Some(earlier) = &mut self.processes[host].supervised.termination {
             earlier.fault = fault;
@@ -41,7 +41,7 @@ impl Cluster {
         let termination = Termination { fault, asked_at, was_fit, owes_leave };
         self.processes[host].supervised.termination = Some(termination);
 
-        let kill_at = asked_at.saturating_add(nanos(supervisor.grace_period));
+        let kill_at = asked_at + supervisor.grace_period;
         self.engine.with(|state| {
             state.ask_to_terminate(host);
             state.env.schedule(kill_at, Step::Supervise(host));
@@ -49,7 +49,7 @@ impl Cluster {
     }
 
     /// Restarts or kills the process of `host`, if that is due.
-    pub(super) fn supervise(&mut self, host: u32) -> Check {
+    pub(super) fn supervise(&mut self, host: HostId) -> Check {
         let Some(supervisor) = self.processes.supervisor() else { return Ok(()) };
         let now = self.engine.now();
         let supervised = &self.processes[host].supervised;
@@ -57,7 +57,7 @@ impl Cluster {
         if supervised.restart_at.is_some_and(|at| at <= now) {
             self.start(host);
         } else if let Some(termination) = supervised.termination
-            && now - termination.asked_at >= nanos(supervisor.grace_period)
+            && now.since(termination.asked_at) >= supervisor.grace_period
         {
             self.kill_after_grace(host, termination, supervisor)?;
         }
@@ -67,7 +67,7 @@ impl Cluster {
     /// Kills the process of `host`, which has not ended within the grace period of `termination`.
     fn kill_after_grace(
         &mut self,
-        host: u32,
+        host: HostId,
         Termination { fault, asked_at, was_fit, .. }: Termination,
         Supervisor { grace_period, .. }: Supervisor,
     ) -> Check {
@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// Ends the process of `host`, whose program has returned `result`, and plans its restart.
-    pub(super) fn take_exit(&mut self, host: u32, result: &Result<(), String>) -> Check {
+    pub(super) fn take_exit(&mut self, host: HostId, result: &Result<(), String>) -> Check {
         self.observe_node(host)?;
 
         let process = self.engine.process_number(host);
@@ -115,14 +115,14 @@ impl Cluster {
     /// Judges the exit with which the program of `host` has answered `termination`.
     fn take_asked_exit(
         &mut self,
-        host: u32,
+        host: HostId,
         Termination { fault, asked_at, was_fit, owes_leave }: Termination,
         Ending { result, text, .. }: &Ending<'_>,
     ) -> Check {
         if was_fit && result.is_err() {
             self.judge().check_failed_shutdown(host, asked_at, text)?;
         }
-        ensure(!owes_leave || result.is_err(), "leave", || {
+        ensure(!owes_leave || result.is_err(), Oracle::Leave, || {
             format!(
                 "the program on host {host} has terminated without `node.leave()`, so its peers \
                  take it for crashed. If it should, use `Supervisor::allow_exit_without_leave`"
@@ -140,7 +140,7 @@ impl Cluster {
 
     /// Plans the restart of a program that has exited by itself. If the supervisor restarts
     /// nothing, an error fails the seed.
-    fn take_unasked_exit(&mut self, host: u32, ending: Ending<'_>) -> Check {
+    fn take_unasked_exit(&mut self, host: HostId, ending: Ending<'_>) -> Check {
         let Ending { process, was_ready, result, text } = ending;
         let supervisor = self.processes.supervisor();
         let Some(delay) = supervisor.and_then(|supervisor| supervisor.restart_delay) else {
@@ -154,10 +154,11 @@ impl Cluster {
         }
 
         let exited_at = self.engine.now();
-        let restart_at = exited_at.saturating_add(nanos(delay));
+        let restart_at = exited_at + delay;
         let supervised = &mut self.processes[host].supervised;
         let started_at = supervised.started_at;
-        let has_failed_early = has_failed_when_ready && exited_at - started_at < SETTLES_WITHIN;
+        let has_failed_early =
+            has_failed_when_ready && exited_at.since(started_at) < SETTLES_WITHIN;
         supervised.last_exit = Some(Exit { started_at, has_failed_early, process, text });
         if let Err(error) = result.clone() {
             supervised.failures.0.push(Failure { started_at, exited_at, restart_at, error });
@@ -170,7 +171,7 @@ impl Cluster {
 
     /// Prepares a warning that the ready program of `host` has failed, unless a fault or a peer
     /// that is not ready may be the cause. Its restart would otherwise hide the error.
-    fn note_unexplained_exit(&mut self, host: u32, how: &str) {
+    fn note_unexplained_exit(&mut self, host: HostId, how: &str) {
         if self.faults.is_disturbed || self.unexplained_exit.is_some() {
             return;
         }
@@ -184,7 +185,7 @@ impl Cluster {
     }
 
     /// Ends the process of `host` with its node, and logs the phrase `how`.
-    fn end_process(&mut self, host: u32, how: &str) {
+    fn end_process(&mut self, host: HostId, how: &str) {
         self.record(|| format!("host {host} {how}"));
         self.engine.trace(host, || RecordKind::Note { text: format!("it {how}") });
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 use super::faults::Faults;
 use super::processes::Processes;
 use super::supervised::{Exit, SETTLES_WITHIN};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::checker::oracles::Oracles;
 use crate::fault::swarm::chaos::Hosts;
 use crate::fault::{Action, Chaos, Fault};
@@ -34,24 +36,25 @@ impl<'a> Survey<'a> {
     // ---- one host ----
 
     /// Returns whether a node or a program runs on `host`.
-    pub(super) fn runs(self, host: u32) -> bool {
+    pub(super) fn runs(self, host: HostId) -> bool {
         self.processes.runs(self.engine, host)
     }
 
     /// Returns whether the process of `host` was ordered to end, and has not ended yet.
-    pub(super) fn is_ending(self, host: u32) -> bool {
+    pub(super) fn is_ending(self, host: HostId) -> bool {
         let site = &self.processes[host];
-        let is_leave = |number: &usize| self.faults.timed(*number).fault == Fault::Leave(host);
+        let is_leave =
+            |number: &usize| self.faults.timed(*number).fault == Fault::Leave(host.get());
         site.supervised.termination.is_some()
             || site.is_node_ending()
             || site.commands.iter().any(is_leave)
     }
 
     /// Returns whether the process of `host` has ended, and no restart is planned.
-    pub(super) fn is_down_for_good(self, host: u32) -> bool {
+    pub(super) fn is_down_for_good(self, host: HostId) -> bool {
         let site = &self.processes[host];
         if let Some(number) = site.crashed_by {
-            return self.faults.timed(number).until == u64::MAX;
+            return self.faults.timed(number).until == SimTime::NEVER;
         }
 
         let will_run = site.is_starting || site.supervised.restart_at.is_some();
@@ -59,14 +62,14 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the leave for which `host` is terminating, if it ends after the fault `number`.
-    pub(super) fn outlasting_leave(self, host: u32, number: usize) -> Option<usize> {
+    pub(super) fn outlasting_leave(self, host: HostId, number: usize) -> Option<usize> {
         let leave = self.processes[host].supervised.termination?.fault;
         let ends_later = self.faults.timed(leave).until > self.faults.timed(number).until;
         (ends_later && !self.faults.is_over(leave)).then_some(leave)
     }
 
     /// Returns the reason why `host` may be unable to complete its start, if there is one.
-    pub(crate) fn obstacle(self, host: u32) -> Option<Obstacle> {
+    pub(crate) fn obstacle(self, host: HostId) -> Option<Obstacle> {
         if self.is_down_for_good(host) {
             return Some(Obstacle::Stopped);
         }
@@ -75,15 +78,15 @@ impl<'a> Survey<'a> {
         for (number, timed) in self.faults.active() {
             let is_drawn = self.faults.is_drawn(number);
             // The placeholder of a host's fault can look like a pause.
-            let pauses_host =
-                timed.fault == Fault::FullPause(host) && self.faults.of_host(number).is_none();
+            let pauses_host = timed.fault == Fault::FullPause(host.get())
+                && self.faults.of_host(number).is_none();
 
             match timed.until {
-                u64::MAX if pauses_host => return Some(Obstacle::Stopped),
-                u64::MAX if is_drawn && timed.fault.excuses_deaths() => {
+                SimTime::NEVER if pauses_host => return Some(Obstacle::Stopped),
+                SimTime::NEVER if is_drawn && timed.fault.excuses_deaths() => {
                     obstacle.get_or_insert(Obstacle::Endless);
                 }
-                u64::MAX => {}
+                SimTime::NEVER => {}
                 _ if is_drawn || pauses_host => obstacle = Some(Obstacle::Temporary),
                 _ => {}
             }
@@ -97,20 +100,21 @@ impl<'a> Survey<'a> {
     /// something else, such as a guest, replaces no other.
     pub(crate) fn hosts_for(self, chaos: &Chaos) -> Hosts {
         let all = self.processes.hosts();
-        let mut hosts = Hosts { count: all.len(), targets: Vec::new(), spares: Vec::new() };
+        let mut hosts =
+            Hosts { count: all.len(), targets: Vec::new(), spares: Vec::new() };
 
-        for host in all.filter(|host| !chaos.exempt.contains(host)) {
+        for host in all.filter(|host| !chaos.exempt.contains(&host.get())) {
             if self.processes.is_in_service(host) || self.faults.reserves(host) {
-                hosts.targets.push(host);
+                hosts.targets.push(host.get());
             } else if !self.processes.is_lost(host) && !self.engine.is_shared(host) {
-                hosts.spares.push(host);
+                hosts.spares.push(host.get());
             }
         }
         hosts
     }
 
     /// Returns whether `spare` has never started, and is not about to replace a host.
-    pub(super) fn is_free(self, spare: u32) -> bool {
+    pub(super) fn is_free(self, spare: HostId) -> bool {
         let takes_it = |number| self.faults.action(number) == Action::Loss { spare };
         self.processes[spare].started_in.is_none()
             && !self.faults.active().any(|(number, _)| takes_it(number))
@@ -149,7 +153,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns whether the cluster is building a node for `host`.
-    fn is_building_node(self, host: u32) -> bool {
+    fn is_building_node(self, host: HostId) -> bool {
         !self.processes.are_programs() && self.processes[host].is_starting
     }
 
@@ -182,12 +186,12 @@ impl<'a> Survey<'a> {
 
     // ---- the starts of programs ----
 
-    fn is_program_starting(self, host: u32) -> bool {
+    fn is_program_starting(self, host: HostId) -> bool {
         self.processes.is_program_starting(self.engine, host)
     }
 
     /// Describes the failure of a story that has `waited` in vain for the start of `host`.
-    pub(crate) fn describe_stuck_start(self, host: u32, waited: Duration) -> String {
+    pub(crate) fn describe_stuck_start(self, host: HostId, waited: Duration) -> String {
         match self.describe_unready(host) {
             Some(reason) => format!("after {waited:?}, {reason}"),
             None => format!("the start of host {host} has not returned after {waited:?}"),
@@ -195,7 +199,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Describes why the program of `host` is not ready, unless it is ready or not meant to run.
-    fn describe_unready(self, host: u32) -> Option<String> {
+    fn describe_unready(self, host: HostId) -> Option<String> {
         let supervised = &self.processes[host].supervised;
         let state = if supervised.termination.is_some() {
             "has not exited since it was asked to: see `Process::terminated`".to_owned()
@@ -212,14 +216,14 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the last exit on `host`, if it ended a start, and the supervisor is still trying.
-    pub(super) fn failed_start(self, host: u32) -> Option<&'a Exit> {
+    pub(super) fn failed_start(self, host: HostId) -> Option<&'a Exit> {
         let supervised = &self.processes[host].supervised;
         let exit = supervised.last_exit.as_ref()?;
         let will_restart = supervised.restart_at.is_some();
 
         let is_trying = if exit.has_failed_early {
             // The next process counts as a success only once it has outlived that time.
-            let is_new = self.engine.now() - supervised.started_at < SETTLES_WITHIN;
+            let is_new = self.engine.now().since(supervised.started_at) < SETTLES_WITHIN;
             let is_next = self.engine.process_number(host) == exit.process + 1;
             is_next && (will_restart || (self.runs(host) && is_new))
         } else {

@@ -7,6 +7,7 @@ use chinwag::cluster::Metadata;
 
 use super::Cluster;
 use super::processes::Post;
+use crate::base::host::HostId;
 use crate::checker::Check;
 use crate::fault::Fault;
 
@@ -14,7 +15,7 @@ impl Cluster {
     /// Executes the user command that fault `number` stands for: leave, set metadata or broadcast.
     pub(super) fn command(&mut self, number: usize) {
         let fault = self.faults.timed(number).fault.clone();
-        let Some(host) = fault.node() else { return };
+        let Some(host) = fault.host() else { return };
         if let Fault::Leave(_) = fault {
             self.leave(host, number);
             return;
@@ -39,7 +40,7 @@ impl Cluster {
     }
 
     /// Ends whatever runs on `host` in an orderly way, until fault `number` is over.
-    fn leave(&mut self, host: u32, number: usize) {
+    fn leave(&mut self, host: HostId, number: usize) {
         self.faults.calm_at = None;
 
         if !self.survey().runs(host) {
@@ -52,13 +53,13 @@ impl Cluster {
     }
 
     /// Lets the node on `host` leave, and then shut down.
-    fn leave_node(&mut self, host: u32, number: usize) {
+    fn leave_node(&mut self, host: HostId, number: usize) {
         let Some(process) = &mut self.processes[host].process else { return };
         process.has_left = true;
         process.is_ending = true;
         let node = process.node.clone();
 
-        self.engine.with(|state| state.env.network.count_fault(Fault::Leave(host).family()));
+        self.engine.with(|state| state.env.network.count_fault(Fault::Leave(host.get()).family()));
         self.auditor.leave_begins(self.engine.now(), host);
         if self.oracles.tamper.hangs_up(host, self.engine.now()) {
             for peer in self.processes.hosts() {
@@ -76,13 +77,14 @@ impl Cluster {
     /// Returns whether to postpone fault `number`: it is a leave of a node with the `HangsUp`
     /// defect, and no call to that node is open for the defect to break.
     pub(super) fn puts_off(&self, number: usize) -> bool {
-        let Fault::Leave(host) = self.faults.timed(number).fault else { return false };
+        let Fault::Leave(node) = self.faults.timed(number).fault else { return false };
+let host = HostId::new(node);
         self.oracles.tamper.hangs_up(host, self.engine.now()) && !self.auditor.is_called(host)
     }
 
     /// Begins to shut down the node on `host`. The check for leaked tasks and sockets follows
     /// later.
-    pub(crate) fn shut_down(&mut self, host: u32) -> Check {
+    pub(crate) fn shut_down(&mut self, host: HostId) -> Check {
         self.faults.calm_at = None;
         self.faults.is_disturbed = true;
 
@@ -102,7 +104,7 @@ impl Cluster {
     }
 
     /// Ends a program without a node, or the process of a node that has left by itself.
-    fn shut_down_without_node(&mut self, host: u32) -> Check {
+    fn shut_down_without_node(&mut self, host: HostId) -> Check {
         self.end_program(host);
         let Some(node) = self.processes[host].left_node.take() else { return Ok(()) };
 

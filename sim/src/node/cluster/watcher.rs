@@ -7,10 +7,11 @@ use chinwag::{Event, Members, Timestamp};
 
 use super::auditor::Auditor;
 use super::processes::{Process, Processes};
+use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
 use crate::checker::oracles::Oracles;
 use crate::checker::views::Word;
-use crate::checker::{Check, ensure};
+use crate::checker::{Check, Oracle, ensure};
 use crate::fault::Cue;
 use crate::node::engine::Engine;
 
@@ -20,7 +21,7 @@ const SLACK_MICROS: u64 = 1_000;
 
 /// One look at the node of `host`, whose `process` is taken out of `processes` meanwhile.
 pub(super) struct Watcher<'a> {
-    pub(super) host: u32,
+    pub(super) host: HostId,
     pub(super) process: &'a mut Process,
     pub(super) engine: &'a Engine,
     pub(super) processes: &'a mut Processes,
@@ -72,7 +73,7 @@ impl Watcher<'_> {
     /// Checks what the node says about itself in its new `view`.
     fn check_own_record(&mut self, view: &Members) -> Check {
         self.process.version = view.version();
-        self.auditor.view_changes(self.host, self.processes.hosts().end, view);
+        self.auditor.view_changes(self.host, self.processes.hosts().len(), view);
 
         let has_left = self.process.has_left && view.local().state == State::Left;
         let word = Word::new(has_left, &self.process.node.stats().membership);
@@ -110,14 +111,14 @@ impl Watcher<'_> {
     }
 
     /// Lets the faults and the defects act that wait for the node to declare `subject` dead.
-    fn handle_death(&self, subject: u32) {
+    fn handle_death(&self, subject: HostId) {
         let host = self.host;
         self.engine.cue(host, Cue::DeclaredDeath);
 
         if self.oracles.tamper.never_forgives(host, self.engine.now()) {
-            self.engine.cut_for_ever(vec![subject], host);
+            self.engine.cut_for_ever(&[subject], host);
             // Cut the other direction too, or the peer would still hear that this node is alive.
-            self.engine.cut_for_ever(vec![host], subject);
+            self.engine.cut_for_ever(&[host], subject);
         }
     }
 
@@ -132,13 +133,13 @@ impl Watcher<'_> {
         // A restored clock reads zero until it issues its first timestamp, which is past the old
         // one.
         let before = std::mem::replace(&mut self.process.last_stamp, last);
-        ensure(before <= last || last == Timestamp::default(), "hlc_rises", || {
+        ensure(before <= last || last == Timestamp::default(), Oracle::HlcRises, || {
             format!("host {host} stood at {before}, then at {last}")
         })?;
 
         let wall_max = self.engine.with(|state| state.env.wall_max());
         let most = u128::from(wall_max + SLACK_MICROS) + 2 * self.drift_max.as_micros();
-        ensure(u128::from(last.micros()) <= most, "hlc_bound", || {
+        ensure(u128::from(last.micros()) <= most, Oracle::HlcBound, || {
             format!(
                 "host {host} stands at {last}, and no wall clock was ever past {most} less the \
                     drift allowed"

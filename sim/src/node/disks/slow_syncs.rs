@@ -1,8 +1,7 @@
 //! [`SlowSyncs`]: the faults that delay the syncs of one disk, and the code that waits for them.
 //!
 //! Each fault that is active when a sync begins *holds* that sync: for the fault's time, or until
-//! the fault ends. The sync returns when no fault holds it any more. Times are nanoseconds of true
-//! time.
+//! the fault ends. The sync returns when no fault holds it any more.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use chinwag::protocol::time::Instant;
 
 use super::HostDisk;
 use crate::base::choices::{Odds, Site};
-use crate::base::clock::nanos;
+use crate::base::time::SimTime;
 use crate::node::environment::Environment;
 use crate::node::events::HostEvent;
 use crate::node::timers::Timers;
@@ -39,13 +38,13 @@ pub(in crate::node) enum SyncTime {
 
 /// The time for which each fault holds a series of syncs, by the fault's number.
 #[derive(Debug, Default)]
-struct Holds(BTreeMap<usize, u64>);
+struct Holds(BTreeMap<usize, Duration>);
 
 /// A wait for a series of syncs.
 #[derive(Debug)]
 struct Wait {
     waiter: Waiter,
-    begins_at: u64,
+    begins_at: SimTime,
     holds: Holds,
 }
 
@@ -58,8 +57,8 @@ enum Waiter {
 }
 
 impl Holds {
-    fn longest(&self) -> u64 {
-        self.0.values().copied().max().unwrap_or(0)
+    fn longest(&self) -> Duration {
+        self.0.values().copied().max().unwrap_or_default()
     }
 
     /// Appends the syncs of `later` to the series.
@@ -72,14 +71,14 @@ impl Holds {
 }
 
 impl Wait {
-    fn ends_at(&self) -> u64 {
-        self.begins_at.saturating_add(self.holds.longest())
+    fn ends_at(&self) -> SimTime {
+        self.begins_at + self.holds.longest()
     }
 }
 
 impl SlowSyncs {
     /// Returns the time that the syncs of the running `Disk::unblock` call have taken.
-    pub(super) fn time_of_running_job(&self) -> u64 {
+    pub(super) fn time_of_running_job(&self) -> Duration {
         self.of_running_job.longest()
     }
 
@@ -89,7 +88,7 @@ impl SlowSyncs {
     }
 
     /// Adds a wait. Further syncs of a process that still waits prolong its one wait.
-    fn add(&mut self, now: u64, new: Wait) {
+    fn add(&mut self, now: SimTime, new: Wait) {
         self.waits.retain(|wait| wait.ends_at() > now);
         match self.waits.iter_mut().find(|wait| wait.waiter == new.waiter) {
             Some(wait) => wait.holds.append(new.holds),
@@ -98,7 +97,7 @@ impl SlowSyncs {
     }
 
     /// Removes the holds of fault `number`. Returns the waits that this shortens, with their ends.
-    fn release(&mut self, now: u64, number: usize) -> Vec<(Waiter, u64)> {
+    fn release(&mut self, now: SimTime, number: usize) -> Vec<(Waiter, SimTime)> {
         let mut shortened = Vec::new();
         for wait in &mut self.waits {
             let old_end = wait.ends_at();
@@ -160,7 +159,7 @@ impl HostDisk {
         }
     }
 
-    fn unblock_process(&mut self, env: &mut Environment, at: u64) {
+    fn unblock_process(&mut self, env: &mut Environment, at: SimTime) {
         self.blocks_until = at.min(self.blocks_until);
 
         let host = env.host_mut(self.host);
@@ -184,14 +183,14 @@ impl HostDisk {
         let wait = Wait { waiter: Waiter::Process, begins_at: self.blocks_until.max(now), holds };
         self.blocks_until = wait.ends_at();
         self.slow_syncs.add(now, wait);
-        env.stall(self.host, self.blocks_until - now);
+        env.stall(self.host, self.blocks_until.since(now));
     }
 
     /// Returns the time at which the work that has just run in `Disk::unblock` ends. The end of a
     /// fault that holds its syncs lets `timer` expire earlier.
-    pub(crate) fn end_of_job(&mut self, now: u64, timer: u64) -> Instant {
+    pub(crate) fn end_of_job(&mut self, now: SimTime, timer: u64) -> Instant {
         let holds = std::mem::take(&mut self.slow_syncs.of_running_job);
-        if holds.longest() == 0 {
+        if holds.longest().is_zero() {
             return instant(self.idle_at);
         }
 
@@ -213,12 +212,12 @@ impl HostDisk {
                     time_max * step / STEPS
                 }
             };
-            holds.0.insert(number, nanos(time));
+            holds.0.insert(number, time);
         }
         holds
     }
 }
 
-fn instant(at: u64) -> Instant {
-    Instant::ZERO + Duration::from_nanos(at)
+fn instant(at: SimTime) -> Instant {
+    Instant::ZERO + at.elapsed()
 }

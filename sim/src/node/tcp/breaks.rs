@@ -2,6 +2,7 @@
 
 use super::TcpSockets;
 use super::conn::{Conn, Phase};
+use crate::base::host::HostId;
 use crate::node::environment::Environment;
 
 impl TcpSockets {
@@ -10,7 +11,7 @@ impl TcpSockets {
     pub(in crate::node) fn close_all_of(
         &mut self,
         env: &mut Environment,
-        host: u32,
+        host: HostId,
         has_power: bool,
     ) {
         // A test may wait on a socket of this process.
@@ -35,7 +36,7 @@ impl TcpSockets {
     }
 
     /// Removes the listeners of `host`, and returns the connection ends in their backlogs.
-    fn remove_listeners_of(&mut self, host: u32) -> Vec<(u64, usize)> {
+    fn remove_listeners_of(&mut self, host: HostId) -> Vec<(u64, usize)> {
         let mut ends = Vec::new();
         self.listeners.retain(|(owner, _), listening| {
             if *owner == host {
@@ -50,7 +51,7 @@ impl TcpSockets {
     /// crash decides what the peer sees of the end.
     pub(super) fn is_left_to_crash(&self, env: &Environment, id: u64, end: usize) -> bool {
         let Some(conn) = self.conns.get(&id) else { return false };
-        let host = env.hosts.get(conn.ends[end].host as usize);
+        let host = env.hosts.get(conn.ends[end].host.index());
         host.is_some_and(|host| host.has_crashed_at_point)
     }
 
@@ -60,8 +61,8 @@ impl TcpSockets {
     pub(in crate::node) fn break_streams(
         &mut self,
         env: &mut Environment,
-        a: u32,
-        b: u32,
+        a: HostId,
+        b: HostId,
         sends_reset: bool,
     ) -> usize {
         let is_between = |conn: &Conn| conn.hosts(0) == (a, b) || conn.hosts(0) == (b, a);
@@ -79,7 +80,7 @@ impl TcpSockets {
     }
 
     /// Makes all connections between `host` and other hosts silently stop delivering, for ever.
-    pub(in crate::node) fn forget_streams_of(&mut self, host: u32) {
+    pub(in crate::node) fn forget_streams_of(&mut self, host: HostId) {
         for conn in self.conns.values_mut() {
             let (dialler, listener) = conn.hosts(0);
             if dialler != listener && (dialler == host || listener == host) {
@@ -89,7 +90,7 @@ impl TcpSockets {
     }
 
     /// Wakes all tasks that wait on a stream or a listener of `host`.
-    pub(in crate::node) fn unblock(&self, env: &mut Environment, host: u32) {
+    pub(in crate::node) fn unblock(&self, env: &mut Environment, host: HostId) {
         let ends = self.conns.values().flat_map(|conn| &conn.ends);
         for end in ends.filter(|end| end.host == host) {
             env.wakers.extend(end.reader.iter().chain(&end.writer).cloned());
@@ -100,7 +101,7 @@ impl TcpSockets {
     }
 
     /// Returns whether `host` still holds a connection that no longer works.
-    pub(in crate::node) fn holds_broken_stream(&self, host: u32) -> bool {
+    pub(in crate::node) fn holds_broken_stream(&self, host: HostId) -> bool {
         self.conns.values().any(|Conn { ends, is_forgotten, .. }| {
             let has_ended = ends.iter().any(|end| end.error.is_some() || end.phase == Phase::Gone);
             let is_held = ends.iter().any(|end| end.is_held_by(host));
@@ -109,7 +110,7 @@ impl TcpSockets {
     }
 
     /// Returns the number of open connection ends and listeners on `host`.
-    pub(in crate::node) fn count_of(&self, host: u32) -> usize {
+    pub(in crate::node) fn count_of(&self, host: HostId) -> usize {
         let ends = self.conns.values().flat_map(|conn| &conn.ends);
         let streams = ends.filter(|end| end.is_held_by(host)).count();
         let listeners = self.listeners.keys().filter(|(owner, _)| *owner == host).count();

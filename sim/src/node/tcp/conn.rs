@@ -4,7 +4,10 @@ use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::task::Waker;
+use std::time::Duration;
 
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::base::trace::frames::Frames;
 
 /// The initial window: the most bytes in flight or unread in one direction. A writer waits when
@@ -33,19 +36,19 @@ impl Packet {
     }
 }
 
-/// A packet that has not arrived yet. Its times are nanoseconds of true time.
+/// A packet that has not arrived yet.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) packet: Packet,
     /// The time at which the link has the bandwidth to transmit the packet.
-    pub(super) leaves_at: u64,
+    pub(super) leaves_at: SimTime,
     /// The time from `leaves_at` until the packet arrives, including its retransmissions so far.
-    pub(super) takes: u64,
+    pub(super) takes: Duration,
     pub(super) losses: u32,
 }
 
 impl InFlight {
-    pub(super) const fn due_at(&self) -> u64 {
+    pub(super) fn due_at(&self) -> SimTime {
         self.leaves_at + self.takes
     }
 }
@@ -61,7 +64,7 @@ pub(super) enum Phase {
 
 #[derive(Debug)]
 pub(super) struct End {
-    pub(super) host: u32,
+    pub(super) host: HostId,
     pub(super) own: SocketAddr,
     pub(super) phase: Phase,
     pub(super) error: Option<ErrorKind>,
@@ -72,12 +75,12 @@ pub(super) struct End {
 }
 
 impl End {
-    pub(super) const fn opening(host: u32, own: SocketAddr) -> Self {
+    pub(super) const fn opening(host: HostId, own: SocketAddr) -> Self {
         let phase = Phase::Opening;
         Self { host, own, phase, error: None, reader: None, writer: None, is_resting: false }
     }
 
-    pub(super) fn is_held_by(&self, host: u32) -> bool {
+    pub(super) fn is_held_by(&self, host: HostId) -> bool {
         self.host == host && self.phase == Phase::Held
     }
 }
@@ -88,7 +91,7 @@ pub(super) struct Pipe {
     /// The packets in the order of sending. One that is due waits for those before it.
     pub(super) under_way: VecDeque<InFlight>,
     /// The true time of this pipe's valid entry in the event queue. Other entries are stale.
-    pub(super) scheduled_at: Option<u64>,
+    pub(super) scheduled_at: Option<SimTime>,
     /// The bytes by which the window exceeds [`WINDOW`].
     window_growth: usize,
     pub(super) unread: VecDeque<u8>,
@@ -170,7 +173,7 @@ impl Pipe {
 pub(super) struct Conn {
     pub(super) ends: [End; 2],
     pub(super) pipes: [Pipe; 2],
-    pub(super) opened_at: u64,
+    pub(super) opened_at: SimTime,
     /// Whether the connection silently delivers nothing any more, as if a NAT had forgotten it.
     pub(super) is_forgotten: bool,
     /// The decoder that turns the connection's bytes into frames for the trace.
@@ -181,7 +184,7 @@ pub(super) struct Conn {
 
 impl Conn {
     /// Returns the host of `end`, and that of its peer. Pipe `end` leads from one to the other.
-    pub(super) const fn hosts(&self, end: usize) -> (u32, u32) {
+    pub(super) const fn hosts(&self, end: usize) -> (HostId, HostId) {
         (self.ends[end].host, self.ends[1 - end].host)
     }
 

@@ -1,5 +1,7 @@
 //! Faults in the middle of a send.
 
+use std::time::Duration;
+
 use super::TcpSockets;
 use crate::fault::Cue;
 use crate::node::disks::Disks;
@@ -7,10 +9,10 @@ use crate::node::environment::Environment;
 
 /// The length from which a send counts as part of a stream.
 const STREAM_LEN_MIN: usize = 1_024;
-/// The nanoseconds after a write to the disk in which a send is a [`Cue::SendAfterWrite`].
-const AFTER_WRITE: u64 = 5_000_000;
-/// The nanoseconds after a dial in which a send is a [`Cue::SendAfterConnect`].
-const AFTER_CONNECT: u64 = 2_000_000_000;
+/// The time after a write to the disk in which a send is a [`Cue::SendAfterWrite`].
+const AFTER_WRITE: Duration = Duration::from_millis(5);
+/// The time after a dial in which a send is a [`Cue::SendAfterConnect`].
+const AFTER_CONNECT: Duration = Duration::from_secs(2);
 
 impl TcpSockets {
     /// Counts the cues of a send of `len` bytes from `end` of connection `id`. If one fires a
@@ -34,8 +36,8 @@ impl TcpSockets {
         let written_at = disks.written_at(host);
         let cues = [
             (Cue::SendInStream, len >= STREAM_LEN_MIN || pipe.unanswered_sends >= 2),
-            (Cue::SendAfterWrite, written_at.is_some_and(|at| env.now - at < AFTER_WRITE)),
-            (Cue::SendAfterConnect, env.now - conn.opened_at < AFTER_CONNECT),
+            (Cue::SendAfterWrite, written_at.is_some_and(|at| env.now.since(at) < AFTER_WRITE)),
+            (Cue::SendAfterConnect, env.now.since(conn.opened_at) < AFTER_CONNECT),
             (Cue::Send, true),
         ];
         let mut cues = cues.into_iter().filter(|(_, applies)| *applies);

@@ -1,10 +1,12 @@
 //! Sends, retries and delivers the packets of virtual TCP connections.
 
 use std::io::ErrorKind;
+use std::time::Duration;
 
 use super::TcpSockets;
 use super::conn::{Conn, InFlight, Packet, Phase, Pipe};
-use crate::base::clock::nanos;
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::base::trace::record::RecordKind;
 use crate::network::RETRANSMIT_AFTER;
 use crate::node::environment::{Environment, Hashed, receives};
@@ -13,12 +15,12 @@ use crate::node::udp::LOOPBACK;
 
 /// The most connections that wait to be accepted. It is the traditional `SOMAXCONN` of Linux.
 const BACKLOG_MAX: usize = 128;
-/// Nanoseconds until an undeliverable packet is retried. An `Open` packet uses [`OPEN_AGAIN`].
-const SEND_AGAIN: u64 = 200_000_000;
-/// Nanoseconds until an undeliverable `Open` packet is retried. Others use [`SEND_AGAIN`].
-const OPEN_AGAIN: u64 = 1_000_000_000;
-/// Nanoseconds after which an unanswered dial times out. Linux gives up after about two minutes.
-const OPEN_FAILS: u64 = 120_000_000_000;
+/// The time until an undeliverable packet is retried. An `Open` packet uses [`OPEN_AGAIN`].
+const SEND_AGAIN: Duration = Duration::from_millis(200);
+/// The time until an undeliverable `Open` packet is retried. Others use [`SEND_AGAIN`].
+const OPEN_AGAIN: Duration = Duration::from_secs(1);
+/// The time after which an unanswered dial times out. Linux gives up after about two minutes.
+const OPEN_FAILS: Duration = Duration::from_secs(120);
 /// The most times that the wait for a retransmission doubles, so that a stream moves within 1.6 s
 /// after its link has recovered.
 const DOUBLINGS_MAX: u32 = 3;
@@ -37,11 +39,11 @@ impl TcpSockets {
         }
 
         let (from, to) = conn.hosts(pipe);
-        let are_known = (to as usize) < env.hosts.len() && (from as usize) < env.hosts.len();
+        let are_known = to.index() < env.hosts.len() && from.index() < env.hosts.len();
         let (waits, takes) = if from != to && are_known {
             self.enter_link(env, id, (from, to), packet.len())
         } else {
-            (0, LOOPBACK)
+            (Duration::ZERO, LOOPBACK)
         };
 
         // A reset on the link may have ended the connection.
@@ -54,14 +56,14 @@ impl TcpSockets {
     }
 
     /// Queues a packet of connection `id` with `len` bytes on the link `way`. A fault of the link
-    /// may break the connection. Returns the packet's wait and its travel time, in nanoseconds.
+    /// may break the connection. Returns the packet's wait and its travel time.
     fn enter_link(
         &mut self,
         env: &mut Environment,
         id: u64,
-        way: (u32, u32),
+        way: (HostId, HostId),
         len: usize,
-    ) -> (u64, u64) {
+    ) -> (Duration, Duration) {
         let (waits, fate) = env.network.queue_segment(&mut *env.random.choices, env.now, way, len);
 
         if fate.is_reset {
@@ -75,7 +77,7 @@ impl TcpSockets {
     }
 
     /// Schedules the arrival of the first packet in direction `pipe`, but not before `earliest`.
-    fn schedule_pipe(&mut self, env: &mut Environment, id: u64, pipe: usize, earliest: u64) {
+    fn schedule_pipe(&mut self, env: &mut Environment, id: u64, pipe: usize, earliest: SimTime) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let at = conn.pipes[pipe].under_way.front().map(|first| first.due_at().max(earliest));
 
@@ -131,7 +133,7 @@ impl TcpSockets {
         env: &mut Environment,
         id: u64,
         pipe: usize,
-        at: u64,
+        at: SimTime,
     ) {
         if self.conns.get(&id).is_none_or(|conn| conn.pipes[pipe].scheduled_at != Some(at)) {
             return;
@@ -147,7 +149,7 @@ impl TcpSockets {
             let is_stuck =
                 if is_open { is_dial_stuck(env, conn, pipe) } else { is_stuck(env, conn, pipe) };
 
-            if is_of_dial && env.now - conn.opened_at > OPEN_FAILS {
+            if is_of_dial && env.now.since(conn.opened_at) > OPEN_FAILS {
                 self.fail_end(env, id, 0, ErrorKind::TimedOut);
                 // A late `Opened` still travels, so that the listener's end gets a reset.
                 if is_open || !self.conns.contains_key(&id) {
@@ -179,7 +181,7 @@ impl TcpSockets {
         let mut first = under_way.pop_front().expect("the caller has found it");
 
         if env.network.loses_segment(&mut *env.random.choices, from, to) {
-            first.takes += nanos(RETRANSMIT_AFTER) << first.losses.min(DOUBLINGS_MAX);
+            first.takes += RETRANSMIT_AFTER * (1 << first.losses.min(DOUBLINGS_MAX));
             first.losses += 1;
             under_way.push_front(first);
         } else {
@@ -228,7 +230,7 @@ impl TcpSockets {
     fn proxy_accepts(&mut self, env: &mut Environment, id: u64) -> bool {
         let Some(conn) = self.conns.get_mut(&id) else { return false };
         let (from, to) = conn.hosts(0);
-        let is_down = env.hosts.get(to as usize).is_some_and(|host| !host.is_up);
+        let is_down = env.hosts.get(to.index()).is_some_and(|host| !host.is_up);
         if !is_down || env.network.is_stream_cut(from, to, true) {
             return false;
         }
@@ -321,16 +323,16 @@ fn is_held_up(
     env: &Environment,
     conn: &Conn,
     pipe: usize,
-    is_cut: impl FnOnce(u32, u32, usize) -> bool,
+    is_cut: impl FnOnce(HostId, HostId, usize) -> bool,
 ) -> bool {
     let (from, to) = conn.hosts(pipe);
-    let Some(receiver) = env.hosts.get(to as usize) else { return true };
+    let Some(receiver) = env.hosts.get(to.index()) else { return true };
     let len = conn.pipes[pipe].under_way.front().map_or(0, |first| first.packet.len());
     if from != to && is_cut(from, to, len) {
         return true;
     }
 
-    let sender = env.hosts.get(from as usize);
+    let sender = env.hosts.get(from.index());
     let is_sender_blocked = sender.is_some_and(|host| host.conditions.is_blocked());
     let is_receiver_off = receiver.is_off && !conn.is_proxied;
     is_sender_blocked || is_receiver_off || conn.is_forgotten

@@ -1,6 +1,5 @@
 //! How soon each preset detects a death, and what it forgives.
 
-use chinwag_sim::__internals::checker::deaths::seconds;
 use chinwag_sim::fault::Quality;
 
 use super::*;

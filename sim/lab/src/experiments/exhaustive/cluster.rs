@@ -3,9 +3,12 @@
 
 mod kernel;
 
+use std::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{
@@ -19,7 +22,7 @@ use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::tally::{EVENT_NAMES, event_index};
 use chinwag_sim::__internals::checker::tamper::Tamper as _;
 use chinwag_sim::__internals::checker::views::{Word, id};
-use chinwag_sim::__internals::checker::{Check, Violation, ensure};
+use chinwag_sim::__internals::checker::{Oracle, Check, Violation, ensure};
 use chinwag_sim::__internals::network::node_at;
 
 use super::digest::Digest;
@@ -29,8 +32,8 @@ use crate::checker::suspicions::Suspicions;
 use crate::protocol::host::{Payload, first_addr};
 use crate::protocol::kernel::Notice;
 
-/// Nanoseconds that a node's clock advances at a restart, so that the node gets a new epoch.
-const RESTART_TAKES: u64 = 1_000_000_000;
+/// The time that a node's clock advances at a restart, so that the node gets a new epoch.
+const RESTART_TAKES: Duration = Duration::from_secs(1);
 
 /// One step that the cluster can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +43,16 @@ pub(super) enum Act {
     /// Delivers the kernel notice at this index of `Cluster::notices`.
     Notify(usize),
     /// Fires the next timer of this node.
-    Fire(u32),
-    Crash(u32),
-    Restart(u32),
+    Fire(HostId),
+    Crash(HostId),
+    Restart(HostId),
 }
 
 /// One node's state machine and its own clock. The clock only advances when one of the node's
 /// timers fires, or at a restart.
 struct Process {
     machine: Option<Membership>,
-    at: u64,
+    at: SimTime,
     starts: u32,
     own_version: u64,
     /// The cached hash of the state machine, or `None` if it must be recomputed.
@@ -71,13 +74,13 @@ pub(super) struct Cluster {
     /// time.
     flight: Vec<(Payload, u32)>,
     /// Undelivered kernel notices (lost connections, dial results), each with its receiving node.
-    notices: Vec<(u32, Notice)>,
+    notices: Vec<(HostId, Notice)>,
     /// Whether the host of a process that crashes closes its connections.
     pub(super) kills: bool,
     crashes_left: u32,
     restarts_left: u32,
     /// Each `(node, epoch, incarnation)` that any node has suspected.
-    suspected: BTreeSet<(u32, u64, u32)>,
+    suspected: BTreeSet<(HostId, u64, u32)>,
     oracles: Oracles,
     /// The injected defect, as it alters payloads and events.
     mutation: Mutation,
@@ -97,7 +100,7 @@ impl Cluster {
         mutant: Option<Mutant>,
     ) -> Result<Self, Violation> {
         let process =
-            || Process { machine: None, at: 0, starts: 0, own_version: u64::MAX, digest: None };
+            || Process { machine: None, at: SimTime::ZERO, starts: 0, own_version: u64::MAX, digest: None };
         let mut cluster = Self {
             config: config.clone(),
             processes: (0..nodes).map(|_| process()).collect(),
@@ -116,7 +119,7 @@ impl Cluster {
             is_tracing: false,
         };
 
-        for node in 0..cluster.count() {
+        for node in cluster.hosts() {
             cluster.start(node)?;
         }
         Ok(cluster)
@@ -132,8 +135,8 @@ impl Cluster {
         self.emitted = [0; EVENT_NAMES.len()];
     }
 
-    fn count(&self) -> u32 {
-        u32::try_from(self.processes.len()).expect("a few nodes")
+fn hosts(&self) -> impl Iterator<Item = HostId> + Clone + use<> {
+HostId::all(self.processes.len())
     }
 
     /// Returns the number of distinct `(node, epoch, incarnation)` that have been suspected.
@@ -155,23 +158,23 @@ impl Cluster {
         }
         acts.extend((0..self.notices.len()).map(Act::Notify));
 
-        let mut due: Vec<(Instant, u32)> =
-            (0..self.count()).filter_map(|node| Some((self.due(node)?, node))).collect();
+        let mut due: Vec<(Instant, HostId)> =
+            self.hosts().filter_map(|node| Some((self.due(node)?, node))).collect();
         due.sort_unstable();
         acts.extend(due.into_iter().map(|(_, node)| Act::Fire(node)));
 
-        let is_up = |node: &u32| self.processes[*node as usize].machine.is_some();
+let is_up = |node: &HostId| self.processes[*node].machine.is_some();
         if self.crashes_left > 0 {
-            acts.extend((0..self.count()).filter(is_up).map(Act::Crash));
+            acts.extend(self.hosts().filter(is_up).map(Act::Crash));
         }
         if self.restarts_left > 0 {
-            acts.extend((0..self.count()).filter(|node| !is_up(node)).map(Act::Restart));
+            acts.extend(self.hosts().filter(|node| !is_up(node)).map(Act::Restart));
         }
         acts
     }
 
-    fn due(&self, node: u32) -> Option<Instant> {
-        self.processes[node as usize].machine.as_ref()?.poll_timeout()
+    fn due(&self, node: HostId) -> Option<Instant> {
+        self.processes[node].machine.as_ref()?.poll_timeout()
     }
 
     /// Executes the step `act`, and runs the oracles on its effects.
@@ -179,7 +182,7 @@ impl Cluster {
         match act {
             Act::Deliver(at) => {
                 let (payload, to_start) = self.flight.remove(at);
-                let to = node_at(payload.transmit.to.addr).unwrap_or(u32::MAX);
+                let to = node_at(payload.transmit.to.addr).unwrap_or(HostId::NOWHERE);
                 self.record(|| format!("{} -> {to}: {}", payload.from, says(&payload.bytes)));
                 self.deliver(&payload, to_start)
             }
@@ -189,21 +192,21 @@ impl Cluster {
                 self.crashes_left -= 1;
                 self.record(|| format!("{node} crashes"));
                 self.close_connections(node);
-                self.processes[node as usize].machine = None;
-                self.processes[node as usize].digest = None;
+                self.processes[node].machine = None;
+                self.processes[node].digest = None;
                 Ok(())
             }
             Act::Restart(node) => {
                 self.restarts_left -= 1;
                 self.record(|| format!("{node} starts again"));
-                self.processes[node as usize].at += RESTART_TAKES;
+                self.processes[node].at += RESTART_TAKES;
                 self.start(node)
             }
         }
     }
 
-    fn start(&mut self, node: u32) -> Check {
-        let process = &mut self.processes[node as usize];
+    fn start(&mut self, node: HostId) -> Check {
+        let process = &mut self.processes[node];
         process.starts += 1;
         process.own_version = u64::MAX;
 
@@ -224,10 +227,10 @@ impl Cluster {
         self.settle(node).map(|_| ())
     }
 
-    fn fire(&mut self, node: u32) -> Check {
+    fn fire(&mut self, node: HostId) -> Check {
         let Some(due) = self.due(node) else { return Ok(()) };
-        let process = &mut self.processes[node as usize];
-        process.at = process.at.max(due.as_nanos());
+        let process = &mut self.processes[node];
+        process.at = process.at.max(SimTime::from_nanos(due.as_nanos()));
         let now = process.now();
 
         let Some(machine) = &mut process.machine else { return Ok(()) };
@@ -241,22 +244,22 @@ impl Cluster {
 
     fn deliver(&mut self, payload: &Payload, to_start: u32) -> Check {
         let Some(node) = node_at(payload.transmit.to.addr) else { return Ok(()) };
-        if node >= self.count() {
+        if node.index() >= self.processes.len() {
             return Ok(());
         }
 
         // A restart breaks a stream, but a datagram reaches the new process.
         let is_stream = payload.transmit.plane == Plane::Stream;
-        let process = &self.processes[node as usize];
+        let process = &self.processes[node];
         let is_there = process.machine.is_some() && (!is_stream || process.starts == to_start);
         if !is_there {
             return if is_stream { self.fail(payload) } else { Ok(()) };
         }
 
-        let Some(bytes) = &self.mutation.input(node, 0, payload.peer.id, &payload.bytes) else {
+        let Some(bytes) = &self.mutation.input(node, SimTime::ZERO, payload.peer.id, &payload.bytes) else {
             return Ok(());
         };
-        let process = &mut self.processes[node as usize];
+        let process = &mut self.processes[node];
         let now = process.now();
         let Some(machine) = &mut process.machine else { return Ok(()) };
 
@@ -273,7 +276,7 @@ impl Cluster {
 
     /// Notifies the sender of a stream payload that delivery failed, if that process still runs.
     fn fail(&mut self, payload: &Payload) -> Check {
-        let process = &mut self.processes[payload.from as usize];
+        let process = &mut self.processes[payload.from];
         let now = process.now();
         if process.starts != payload.generation {
             return Ok(());
@@ -286,14 +289,14 @@ impl Cluster {
 
     /// Drains the output of the state machine of `node`, as a driver does after every input, and
     /// passes it to the oracles.
-    fn settle(&mut self, node: u32) -> Check {
+    fn settle(&mut self, node: HostId) -> Check {
         let mut polls = 0;
         let mut touched = Vec::new();
         self.show_own(node)?;
 
         while polls <= POLLS_MAX {
             polls += 1;
-            let process = &mut self.processes[node as usize];
+            let process = &mut self.processes[node];
             let now = process.now();
             let starts = process.starts;
             let Some(machine) = &mut process.machine else { return Ok(()) };
@@ -308,14 +311,14 @@ impl Cluster {
                 self.machines.sent(node, now.mono, transmit.plane, bytes.len())?;
 
                 let receiver = node_at(transmit.to.addr);
-                let there = receiver.and_then(|to| self.processes.get(to as usize));
+                let there = receiver.and_then(|to| self.processes.get(to.index()));
                 let to_start = there.map_or(0, |process| process.starts);
                 let payload = Payload {
                     from: node,
                     generation: starts,
                     peer,
                     transmit,
-                    sent_at: 0,
+                    sent_at: SimTime::ZERO,
                     number: 0,
                     bytes,
                     digest: 0,
@@ -326,8 +329,8 @@ impl Cluster {
             } else if let Some(addr) = machine.poll_dial() {
                 self.dial(node, addr);
             } else if machine.poll_lookup() {
-                let seeds: Vec<_> = (0..self.count()).map(first_addr).collect();
-                if let Some(machine) = &mut self.processes[node as usize].machine {
+                let seeds: Vec<_> = self.hosts().map(first_addr).collect();
+                if let Some(machine) = &mut self.processes[node].machine {
                     machine.handle_seeds(now, &seeds);
                 }
             } else {
@@ -337,14 +340,14 @@ impl Cluster {
 
         self.machines.drained(node, polls)?;
         self.look(node, &touched)?;
-        self.processes[node as usize].digest = None;
+        self.processes[node].digest = None;
         Ok(())
     }
 
     /// Passes the node's own member record to the oracles if its view has changed. They need it
     /// early, because a new incarnation may be reported before the step that began it is over.
-    fn show_own(&mut self, node: u32) -> Check {
-        let process = &mut self.processes[node as usize];
+    fn show_own(&mut self, node: HostId) -> Check {
+        let process = &mut self.processes[node];
         let Some(machine) = &process.machine else { return Ok(()) };
         if machine.version() == process.own_version {
             return Ok(());
@@ -358,8 +361,8 @@ impl Cluster {
         self.oracles.views.life(node, &local, word)
     }
 
-    fn hear(&mut self, node: u32, now: Now, event: &Event, touched: &mut Vec<u32>) -> Check {
-        let altered = self.mutation.event(node, 0, event);
+    fn hear(&mut self, node: HostId, now: Now, event: &Event, touched: &mut Vec<HostId>) -> Check {
+        let altered = self.mutation.event(node, SimTime::ZERO, event);
         for event in altered.as_deref().unwrap_or(std::slice::from_ref(event)) {
             self.record(|| format!("    {node} emits {event:?}"));
             self.oracles.views.event(node, event)?;
@@ -379,9 +382,9 @@ impl Cluster {
     }
 
     /// Passes the whole view of `node` to the oracles, and its records of the `touched` members.
-    fn look(&mut self, node: u32, touched: &[u32]) -> Check {
+    fn look(&mut self, node: HostId, touched: &[HostId]) -> Check {
         self.show_own(node)?;
-        let Some(machine) = &self.processes[node as usize].machine else { return Ok(()) };
+        let Some(machine) = &self.processes[node].machine else { return Ok(()) };
         for &subject in touched {
             self.oracles.views.got(node, subject, machine.get(id(subject)).as_ref())?;
         }
@@ -392,27 +395,27 @@ impl Cluster {
     /// Returns whether no payload is in flight, and every running node sees exactly the other
     /// running nodes, alive and in their current epoch and incarnation.
     pub(super) fn is_converged(&self) -> bool {
-        let up: Vec<(u32, &Membership)> = (0..)
+        let up: Vec<(HostId, &Membership)> = self.hosts()
             .zip(&self.processes)
             .filter_map(|(node, process)| Some((node, process.machine.as_ref()?)))
             .collect();
-        self.flight.is_empty() && self.oracles.unconverged(0, &up).is_none()
+        self.flight.is_empty() && self.oracles.unconverged(SimTime::ZERO, &up).is_none()
     }
 
-    /// Returns the highest reading of any node's clock, in nanoseconds.
-    pub(super) fn latest(&self) -> u64 {
-        self.processes.iter().map(|process| process.at).max().unwrap_or(0)
+    /// Returns the highest reading of any node's clock.
+    pub(super) fn latest(&self) -> SimTime {
+        self.processes.iter().map(|process| process.at).max().unwrap_or(SimTime::ZERO)
     }
 
     /// Runs the cluster without faults until it converges: payloads arrive in order, and the
-    /// earliest timer fires first. Fails if that takes more than `within` nanoseconds.
-    pub(super) fn heals(&mut self, within: u64) -> Check {
+    /// earliest timer fires first. Fails if that takes more than `within`.
+    pub(super) fn heals(&mut self, within: Duration) -> Check {
         self.crashes_left = 0;
         self.restarts_left = 0;
 
         let until = self.latest() + within;
         while !self.is_converged() {
-            ensure(self.latest() <= until, "convergence", || {
+            ensure(self.latest() <= until, Oracle::Convergence, || {
                 "nothing is lost or late any more, and not all see all".to_owned()
             })?;
             let Some(&act) = self.acts().first() else { break };
@@ -428,7 +431,7 @@ impl Cluster {
         let mut all = Digest::default();
         for process in &mut self.processes {
             let digest = process.digest();
-            all.add(&format_args!("{} {} {digest:?}", process.at, process.starts));
+            all.add(&format_args!("{} {} {digest:?}", process.at.as_nanos(), process.starts));
         }
 
         let flight = self.flight_digest();

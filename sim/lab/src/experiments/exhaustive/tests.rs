@@ -49,7 +49,7 @@ fn a_defect_is_found_by_the_shortest_order_and_replayed() {
         (Defect::DeclaresDeadAtOnce, "suspicion_time"),
         (Defect::OmitsDeaths, "events_fold"),
     ] {
-        let mutant = Some(Mutant { defect, node: None, since: 0 });
+        let mutant = Some(Mutant { defect, node: None, since: SimTime::ZERO });
         let broken = Search { nodes: 2, depth: 12, heals: false, mutant, ..Search::default() };
         let failure = search(&broken).failure.expect("found");
         assert_eq!(failure.violation.oracle, oracle, "{defect:?}: {failure:?}");
@@ -63,10 +63,10 @@ fn a_defect_is_found_by_the_shortest_order_and_replayed() {
 #[test]
 #[ignore = "slow"]
 fn one_that_hears_nothing_does_not_heal() {
-    let mutant = Some(Mutant { defect: Defect::NeverForgives, node: Some(0), since: 0 });
+    let mutant = Some(Mutant { defect: Defect::NeverForgives, node: Some(0), since: SimTime::ZERO });
     let broken = Search { nodes: 2, depth: 10, mutant, ..Search::default() };
     let failure = search(&broken).failure.expect("found");
-    assert_eq!(failure.violation.oracle, "convergence", "{failure:?}");
+    assert_eq!(failure.violation.oracle, Oracle::Convergence, "{failure:?}");
 }
 
 /// `docs/protocol.md` §4.15.

@@ -7,7 +7,7 @@ use crate::search::run::run;
 /// Returns a failing scenario of five nodes with many random faults, and its outcome. The nodes
 /// have the defect `NeverForgives`: they ignore every member that they have once declared dead.
 fn planted() -> (Scenario, RunOutcome) {
-    let mutant = Some(Mutant { defect: Defect::NeverForgives, node: None, since: 0 });
+    let mutant = Some(Mutant { defect: Defect::NeverForgives, node: None, since: SimTime::ZERO });
     let of = |seed| Scenario { seed, mutant, ..Scenario::default() };
     let failing = (0..50).map(|seed| (of(seed), run(&of(seed)))).find(|(_, outcome)| {
         let faults = outcome.plan.faults.len();
@@ -15,7 +15,7 @@ fn planted() -> (Scenario, RunOutcome) {
             && outcome
                 .failure
                 .as_ref()
-                .is_some_and(|failure| failure.violation.oracle == "one_cluster")
+                .is_some_and(|failure| failure.violation.oracle == Oracle::OneCluster)
     });
     failing.expect("under the swarm somebody is declared dead who lives")
 }

@@ -1,15 +1,17 @@
 //! Runs one scenario at node level: a cluster of whole nodes under the standard workload of calls.
 
+use std::time::Duration;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag::{Node, Secret};
 use chinwag_sim::__internals::base::choices::Choices;
-use chinwag_sim::__internals::checker::deaths::seconds;
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Check, Violation, ensure};
+use chinwag_sim::__internals::checker::{Oracle, Check, Violation, ensure};
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::SEEDS;
 use chinwag_sim::__internals::node::{Boot, Cluster, Configure, Recording, Setup, Startup};
@@ -20,17 +22,17 @@ use crate::checker::mutant::{Defect, Mutation};
 use crate::ledger::Audit;
 use crate::workload::User;
 
-/// The interval between the starts of two nodes, in nanoseconds.
-const START_EVERY: u64 = 10_000_000;
-/// The time after recovery within which all healthy nodes must be able to call each other, in
-/// nanoseconds. It covers the detection of silent connections (`keepalive_idle` and
-/// `keepalive_timeout`), a dial (`hello_timeout`), and the wait between dials (`BACKOFF_MAX`).
-const REACHES_WITHIN: u64 = 60 * SECOND;
-/// The time within which calls without a deadline must end, in nanoseconds, while an endless
-/// network fault slows nodes down without separating them.
-const QUIET_WITHIN: u64 = 300 * SECOND;
-/// The longest time that a node may take to shut down, whatever it was doing, in nanoseconds.
-const ENDS_WITHIN: u64 = 2 * SECOND;
+/// The interval between the starts of two nodes.
+const START_EVERY: Duration = Duration::from_millis(10);
+/// The time after recovery within which all healthy nodes must be able to call each other. It
+/// covers the detection of silent connections (`keepalive_idle` and `keepalive_timeout`), a dial
+/// (`hello_timeout`), and the wait between dials (`BACKOFF_MAX`).
+const REACHES_WITHIN: Duration = Duration::from_secs(60);
+/// The time within which calls without a deadline must end while an endless network fault slows
+/// nodes down without separating them.
+const QUIET_WITHIN: Duration = Duration::from_secs(300);
+/// The longest time that a node may take to shut down, whatever it was doing.
+const ENDS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Runs `scenario` at node level with the fault plan in `outcome`, and fills in the rest of
 /// `outcome`.
@@ -67,7 +69,7 @@ impl Run {
             },
             story_lines: scenario.story_lines,
             traces: scenario.traces,
-            absent: scenario.absent.clone(),
+            absent: HostId::each(&scenario.absent),
         };
         let mut cluster = Cluster::new(setup, plan.clone(), choices);
         cluster.oracles.tamper = Box::new(Mutation::new(scenario.mutant));
@@ -81,8 +83,8 @@ impl Run {
         let boot = boot_of(&user);
         cluster.setup.startup = Startup::Node { configure, boot };
 
-        for host in 0..cluster.hosts() {
-            cluster.start_at(u64::from(host) * START_EVERY, host);
+        for host in cluster.hosts() {
+            cluster.start_at(SimTime::after(host.get() * START_EVERY), host);
         }
         Self { cluster, plan, user }
     }
@@ -96,7 +98,7 @@ impl Run {
         }
 
         let calls = self.user.ledger.calls();
-        ensure(scenario.span < 20 * SECOND || calls.answered > 0, "vacuity", || {
+        ensure(scenario.span < 20 * SECOND || calls.answered > 0, Oracle::Vacuity, || {
             format!("no call was ever answered: {calls:?}")
         })?;
 
@@ -110,7 +112,7 @@ impl Run {
     /// Checks that every healthy node can call every healthy node within `REACHES_WITHIN`.
     fn reach_each_other(&mut self) -> Check {
         let well = self.cluster.well();
-        let of = |&(host, node): &(u32, &Node)| (User { host, ..self.user.clone() }, node.clone());
+        let of = |&(host, node): &(HostId, &Node)| (User { host, ..self.user.clone() }, node.clone());
         let users: Vec<_> = self.cluster.well_views().iter().map(of).collect();
 
         let story = async move {
@@ -122,14 +124,14 @@ impl Run {
                 }
             }
         };
-        self.run_story(REACHES_WITHIN, "rpc_heals", story)
+        self.run_story(REACHES_WITHIN, Oracle::RpcHeals, story)
     }
 
     /// Checks that no call of the healthy nodes `well` is still pending. Allows up to
     /// `QUIET_WITHIN` if an endless network fault may slow down calls that have no deadline.
-    fn falls_quiet(&mut self, well: &[u32]) -> Check {
+    fn falls_quiet(&mut self, well: &[HostId]) -> Check {
         let is_slow = self.plan.disturbs_for_ever();
-        let until = self.cluster.engine.now() + if is_slow { QUIET_WITHIN } else { 0 };
+        let until = self.cluster.engine.now() + if is_slow { QUIET_WITHIN } else { Duration::ZERO };
 
         while self.cluster.engine.now() < until && self.user.ledger.is_quiet(well).is_err() {
             self.cluster.run_until(self.cluster.engine.now() + SECOND)?;
@@ -162,7 +164,7 @@ impl Run {
                 node.shutdown().await;
             }
         };
-        self.run_story(ENDS_WITHIN, "shutdown", story)?;
+        self.run_story(ENDS_WITHIN, Oracle::Shutdown, story)?;
 
         let ends = self.cluster.engine.now() + ENDS_WITHIN;
         self.cluster.run_until(ends)?;
@@ -173,11 +175,11 @@ impl Run {
     }
 
     /// Runs the simulation until the future `story` completes. Returns a violation of `oracle` if
-    /// that takes more than `within` nanoseconds.
+    /// that takes more than `within`.
     fn run_story(
         &mut self,
-        within: u64,
-        oracle: &'static str,
+        within: Duration,
+        oracle: Oracle,
         story: impl Future<Output = ()>,
     ) -> Check {
         let until = self.cluster.engine.now() + within;
@@ -189,7 +191,7 @@ impl Run {
                 return Ok(());
             }
             if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
-                let detail = format!("not within {:.0} s of the calm", seconds(within));
+                let detail = format!("not within {:.0} s of the calm", within.as_secs_f64());
                 return Err(Violation { oracle, detail });
             }
         }
@@ -198,13 +200,13 @@ impl Run {
 
 impl Simulation for Cluster {
     type View = Node;
-    const STAYS_FOR: u64 = 10_000_000_000;
+    const STAYS_FOR: Duration = Duration::from_secs(10);
 
-    fn now(&self) -> u64 {
+    fn now(&self) -> SimTime {
         self.engine.now()
     }
 
-    fn run_until(&mut self, until: u64) -> Check {
+    fn run_until(&mut self, until: SimTime) -> Check {
         Self::run_until(self, until)
     }
 
@@ -212,7 +214,7 @@ impl Simulation for Cluster {
         &mut self.oracles
     }
 
-    fn well_views(&self) -> Vec<(u32, &Node)> {
+    fn well_views(&self) -> Vec<(HostId, &Node)> {
         self.well_nodes()
     }
 

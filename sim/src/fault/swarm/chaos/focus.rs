@@ -6,6 +6,7 @@
 
 use super::Planner;
 use crate::base::choices::Odds;
+use crate::base::time::SimTime;
 use crate::fault::FaultKind::{
     self, BadConnections, CrashAfterError, CutInSend, FaultAtPoint, Kill, PowerOff, StartOrder,
 };
@@ -27,7 +28,7 @@ pub(super) enum Focus {
     /// Only a few points are cues: at most `count` of those that are first reached after `from`.
     Points {
         count: usize,
-        from: u64,
+        from: SimTime,
         /// The ways in which the host that reaches such a point may crash.
         crashes: Vec<FaultKind>,
     },
@@ -74,7 +75,7 @@ impl Planner<'_> {
         let count = 1 + self.choose(SIZE_FAMILY, Odds::up_to(POINTS_MAX - 1)) as usize;
         // The moment lies in the first half, so that the program has time to reach new points.
         let percent = self.choose(TIME_FAMILY, Odds::up_to(50));
-        let from = self.span / 100 * u64::from(percent);
+        let from = SimTime::after(self.span / 100 * percent);
         self.focus = Focus::Points { count, from, crashes };
     }
 }

@@ -4,19 +4,25 @@
 use std::time::Duration;
 
 use super::{MILLI, Planner, Replacement, SECOND, Spot};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::fault::{Action, DiskFault, Fault, FaultKind, HostFault, Nodes, Scheduled, Timed};
 
 /// The time for which a power cut waits for its write.
-const ARMED_FOR: u64 = 60 * SECOND;
+const ARMED_FOR: Duration = Duration::from_secs(60);
 
 impl Planner<'_> {
-    pub(super) fn start_order(&mut self) -> u64 {
+    pub(super) fn start_order(&mut self) -> SimTime {
         let spread = self.pick(&[2 * MILLI, 100 * MILLI, 2 * SECOND, 8 * SECOND, 20 * SECOND]);
         for host in self.hosts.targets.clone() {
-            let until = self.draw.number(1, spread.min(self.span / 2));
-            self.push(Scheduled::of_host(0, until, host, HostFault::Kill), Action::LateStart);
+            let delay = self.draw.uniform_time(Duration::from_nanos(1), spread.min(self.span / 2));
+            let until = SimTime::after(delay);
+            self.push(
+                Scheduled::of_host(SimTime::ZERO, until, host, HostFault::Kill),
+                Action::LateStart,
+            );
         }
-        self.span
+        self.end()
     }
 
     pub(super) fn pause(&mut self, Spot { at, host }: Spot) {
@@ -28,8 +34,8 @@ impl Planner<'_> {
         self.add(at, fault);
     }
 
-    pub(super) fn long_silence(&mut self, spot: Spot) -> u64 {
-        let until = spot.at + self.draw.scale(20 * SECOND, 300 * SECOND);
+    pub(super) fn long_silence(&mut self, spot: Spot) -> SimTime {
+        let until = spot.at + self.draw.time(20 * SECOND, 300 * SECOND);
         self.silence(spot, until);
         until
     }
@@ -38,9 +44,9 @@ impl Planner<'_> {
     /// restart would also reset the counters and queues that grow meanwhile.
     pub(super) fn add_long_outage(&mut self) {
         self.kind = FaultKind::LongSilence;
-        let at = self.draw.number(self.span / 30, self.span / 10);
+        let at = SimTime::after(self.draw.uniform_time(self.span / 30, self.span / 10));
         let host = self.pick(&self.targets(at));
-        let until = self.span - self.draw.number(0, self.span / 10);
+        let until = self.end() - self.draw.uniform_time(Duration::ZERO, self.span / 10);
 
         // A host whose process is dead refuses connections, so its peers retry faster.
         if self.allowed.contains(&FaultKind::Kill) && self.draw.one_in(3) {
@@ -50,7 +56,7 @@ impl Planner<'_> {
         }
     }
 
-    fn silence(&mut self, Spot { at, host }: Spot, until: u64) {
+    fn silence(&mut self, Spot { at, host }: Spot, until: SimTime) {
         let from = vec![host];
         let to = self.draw.others(&from);
         let fault = if self.draw.one_in(2) || to.is_empty() {
@@ -70,12 +76,12 @@ impl Planner<'_> {
         let until = spot.at + ARMED_FOR;
         for host in self.one_or_all(spot) {
             let cut = Scheduled::of_host(spot.at, until, host, HostFault::PowerOffInWrite);
-            let down_for = self.draw.scale(50 * MILLI, 6 * SECOND);
+            let down_for = self.draw.time(50 * MILLI, 6 * SECOND);
             self.push(cut, Action::CutInWrite { down_for });
         }
     }
 
-    pub(super) fn mass_crash(&mut self, at: u64) {
+    pub(super) fn mass_crash(&mut self, at: SimTime) {
         let mut hosts = self.shuffled_targets(at);
         if self.draw.one_in(2) && hosts.len() > 2 {
             let count = 2 + self.index(hosts.len() - 2);
@@ -90,22 +96,25 @@ impl Planner<'_> {
         }
     }
 
-    pub(super) fn rolling_restart(&mut self, mut at: u64) -> u64 {
-        let downtime = self.draw.scale(20 * MILLI, 5 * SECOND);
-        let pause = self.draw.scale(100 * MILLI, 5 * SECOND);
+    pub(super) fn rolling_restart(&mut self, mut at: SimTime) -> SimTime {
+        let downtime = self.draw.time(20 * MILLI, 5 * SECOND);
+        let pause = self.draw.time(100 * MILLI, 5 * SECOND);
 
         for host in self.shuffled_targets(at) {
             let leave = Timed { at, until: at + downtime, fault: Fault::Leave(host) };
-            self.push(leave.into(), Action::RestartInTurn { before: self.span });
+            self.push(leave.into(), Action::RestartInTurn { before: self.end() });
             at += downtime + pause;
         }
         at
     }
 
-    pub(super) fn lost_host(&mut self, Spot { at, host }: Spot) -> u64 {
-        let Some(&spare) = self.hosts.spares.get(self.replacements.len()) else { return self.span };
+    pub(super) fn lost_host(&mut self, Spot { at, host }: Spot) -> SimTime {
+        let Some(&spare) = self.hosts.spares.get(self.replacements.len()) else {
+            return self.end();
+        };
         let until = at + self.duration();
-        self.push(Scheduled::of_host(at, until, host, HostFault::PowerOff), Action::Loss { spare });
+        let loss = Action::Loss { spare: HostId::new(spare) };
+        self.push(Scheduled::of_host(at, until, host, HostFault::PowerOff), loss);
         self.replacements.push(Replacement { at: until, lost: host, spare });
         until
     }
@@ -129,24 +138,27 @@ impl Planner<'_> {
         self.spoil_disk(spot, fault);
     }
 
-    pub(super) fn sync_latency(&mut self) -> u64 {
+    pub(super) fn sync_latency(&mut self) -> SimTime {
         let fault = HostFault::Disk(DiskFault::SlowSyncs(self.draw.time(2 * MILLI, 32 * MILLI)));
         for host in self.hosts.targets.clone() {
-            self.push(Scheduled::of_host(0, self.span, host, fault), Action::VarySyncs);
+            self.push(
+                Scheduled::of_host(SimTime::ZERO, self.end(), host, fault),
+                Action::VarySyncs,
+            );
         }
-        self.span
+        self.end()
     }
 
-    pub(super) fn stalled_tasks(&mut self) -> u64 {
+    pub(super) fn stalled_tasks(&mut self) -> SimTime {
         for host in self.hosts.targets.clone() {
-            self.add_action(Spot { at: 0, host }, self.span, Action::StallTasks);
+            self.add_action(Spot { at: SimTime::ZERO, host }, self.span, Action::StallTasks);
         }
-        self.span
+        self.end()
     }
 
     pub(super) fn damaged_byte(&mut self, spot: Spot) {
         let place = self.draw.number(0, 1 << 20);
-        self.add_action(spot, 0, Action::DamageByte { place });
+        self.add_action(spot, Duration::ZERO, Action::DamageByte { place });
     }
 
     /// Steps a clock by `ms_min` to `ms_max` in either direction. Its drift adds at most 6 ms.
@@ -156,7 +168,7 @@ impl Planner<'_> {
         let drift_ppm = self.draw.signed(100);
         let fault = Fault::Clock { node: host, step_ms, drift_ppm };
 
-        let until = at + self.draw.scale(2 * SECOND, 60 * SECOND);
+        let until = at + self.draw.time(2 * SECOND, 60 * SECOND);
         self.push(Timed { at, until, fault }.into(), Action::WrongClock);
     }
 
@@ -165,7 +177,7 @@ impl Planner<'_> {
         // A service may do nothing while all its disks fail, which would hide other bugs.
         let longest = if hosts.len() > 1 { 7 * SECOND } else { 30 * SECOND };
         for host in hosts {
-            let until = spot.at + self.draw.scale(SECOND, longest);
+            let until = spot.at + self.draw.time(SECOND, longest);
             let spoiled = Scheduled::of_host(spot.at, until, host, HostFault::Disk(fault));
             self.push(spoiled, Action::Plain);
         }
@@ -177,7 +189,7 @@ impl Planner<'_> {
     }
 
     /// Draws the time for which a crashed host is down. Some return before any peer has noticed.
-    fn downtime(&mut self) -> u64 {
-        if self.draw.one_in(4) { self.draw.scale(MILLI, 250 * MILLI) } else { self.duration() }
+    fn downtime(&mut self) -> Duration {
+        if self.draw.one_in(4) { self.draw.time(MILLI, 250 * MILLI) } else { self.duration() }
     }
 }

@@ -1,6 +1,8 @@
 //! The choice of the kinds that one chaos enables.
 
-use super::{FAMILY_FIRST, Planner, SECOND, family_of};
+use std::time::Duration;
+
+use super::{FAMILY_FIRST, Planner, family_of};
 use crate::base::choices::Odds;
 use crate::fault::FaultKind::{self, *};
 
@@ -22,7 +24,7 @@ const FAVOUR: u32 = 200_000;
 /// The probability that a background kind is enabled, whatever the other kinds are.
 const BACKGROUND_SHARE: u32 = 500_000;
 /// The time from which a chaos is meant to test long outages.
-const LONG_SPAN_MIN: u64 = 180 * SECOND;
+const LONG_SPAN_MIN: Duration = Duration::from_secs(180);
 
 /// The kinds that restart processes.
 const RESTARTS: [FaultKind; 6] =

@@ -1,6 +1,10 @@
 //! The faults of a chaos that wait for a [`Trigger`].
 
+use std::time::Duration;
+
 use super::{Focus, MILLI, Planner, SECOND, Spot};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::fault::FaultKind::{DiskError, Kill, Partition, Pause, PowerOff};
 use crate::fault::{Action, AtPoint, Cue, Fault, FaultKind, HostFault, Scheduled, Trigger};
 
@@ -10,7 +14,7 @@ impl Planner<'_> {
     pub(super) fn cut_in_send(&mut self, spot: Spot) {
         for host in self.one_or_all(spot) {
             let trigger = self.send_trigger(host);
-            let lasts = self.draw.scale(MILLI / 2, 8 * SECOND);
+            let lasts = self.draw.time(MILLI / 2, 8 * SECOND);
             let spot = Spot { host, ..spot };
             self.add_with(trigger, |planner| {
                 planner.add_action(spot, lasts, Action::CutConnection);
@@ -43,7 +47,7 @@ impl Planner<'_> {
             let host = self.host_of_second_fault(spot.at, watched, cue);
             let spot = Spot { host, ..spot };
 
-            let delay = self.draw.scale(MILLI, 3 * SECOND);
+            let delay = self.draw.time(MILLI, 3 * SECOND);
             let trigger = Trigger { delay, ..self.trigger(watched, cue) };
             self.add_with(trigger, |planner| match kind {
                 Kill => planner.crash(spot, HostFault::Kill),
@@ -64,7 +68,7 @@ impl Planner<'_> {
     }
 
     /// Draws the host that gets a second fault after the `cue` of the host `watched`.
-    fn host_of_second_fault(&mut self, at: u64, watched: u32, cue: Cue) -> u32 {
+    fn host_of_second_fault(&mut self, at: SimTime, watched: u32, cue: Cue) -> u32 {
         let hits_any = match cue {
             // The watched process has just ended.
             Cue::End => true,
@@ -77,7 +81,7 @@ impl Planner<'_> {
 
     /// Lets a fault wait for a point of each host. An exempt host is watched too, but its points
     /// are cues only for faults of others.
-    pub(super) fn fault_at_point(&mut self, at: u64) {
+    pub(super) fn fault_at_point(&mut self, at: SimTime) {
         let (kinds, focus_len) = match &self.focus {
             Focus::Points { count, crashes, .. } => (crashes.clone(), Some(*count)),
             _ => (self.allowed_of(&[Kill, PowerOff, Partition]), None),
@@ -101,7 +105,7 @@ impl Planner<'_> {
         }
     }
 
-    pub(super) fn crash_after_error(&mut self, at: u64) {
+    pub(super) fn crash_after_error(&mut self, at: SimTime) {
         let kinds = self.allowed_of(&[Kill, PowerOff]);
         if kinds.is_empty() {
             return;
@@ -109,7 +113,7 @@ impl Planner<'_> {
 
         for host in self.targets(at) {
             let kind = self.pick(&kinds);
-            let delay = self.draw.scale(MILLI, 3 * SECOND);
+            let delay = self.draw.time(MILLI, 3 * SECOND);
             let trigger = Trigger { delay, ..self.trigger(host, Cue::DiskFailure) };
             self.add_with(trigger, |planner| planner.crash_or_cut_off(Spot { at, host }, kind));
 
@@ -136,7 +140,7 @@ impl Planner<'_> {
         }
 
         let how = if kind == Kill { HostFault::Kill } else { HostFault::PowerOff };
-        let until = at + self.draw.scale(50 * MILLI, 6 * SECOND);
+        let until = at + self.draw.time(50 * MILLI, 6 * SECOND);
         self.push(Scheduled::of_host(at, until, host, how), Action::Plain);
     }
 
@@ -148,7 +152,7 @@ impl Planner<'_> {
     fn crash_twice(&mut self, spot: Spot) {
         let first = self.way_of_crash();
         let second = self.way_of_crash();
-        let delay = self.draw.scale(MILLI, SECOND);
+        let delay = self.draw.time(MILLI, SECOND);
         let trigger = Trigger { delay, ..self.trigger(spot.host, Cue::Start) };
 
         self.crash(spot, first);
@@ -185,9 +189,11 @@ impl Planner<'_> {
         }
     }
 
-    fn fail_operation(&mut self, at: u64, trigger: Trigger) {
-        let spot = Spot { at, host: trigger.host };
-        self.add_with(trigger, |planner| planner.add_action(spot, 0, Action::FailOperation));
+    fn fail_operation(&mut self, at: SimTime, trigger: Trigger) {
+        let spot = Spot { at, host: trigger.host.get() };
+        self.add_with(trigger, |planner| {
+            planner.add_action(spot, Duration::ZERO, Action::FailOperation)
+        });
     }
 
     fn send_trigger(&mut self, host: u32) -> Trigger {
@@ -200,7 +206,15 @@ impl Planner<'_> {
     /// Returns a trigger that fires at once at the next `cue` of `host`.
     fn trigger(&self, host: u32, cue: Cue) -> Trigger {
         let at_point = AtPoint::default();
-        Trigger { host, cue, skips: 0, delay: 0, sent_percent: 0, before: self.span, at_point }
+        Trigger {
+            host: HostId::new(host),
+            cue,
+            skips: 0,
+            delay: Duration::ZERO,
+            sent_percent: 0,
+            before: self.end(),
+            at_point,
+        }
     }
 
     /// Draws up to 31 skips. It favours few, so that it also hits an operation that is rare.

@@ -4,8 +4,9 @@
 
 use std::net::SocketAddr;
 
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::membership::{Cause, Dialed, Member, StreamPeer};
-use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::checker::{Oracle, Check, ensure};
 use chinwag_sim::__internals::network::node_at;
 
 use super::Cluster;
@@ -13,23 +14,23 @@ use crate::protocol::kernel::Notice;
 
 impl Cluster {
     /// Returns the member record that `node` has of itself, if its process runs.
-    fn running(&self, node: u32) -> Option<Member> {
-        Some(self.processes.get(node as usize)?.machine.as_ref()?.local())
+    fn running(&self, node: HostId) -> Option<Member> {
+        Some(self.processes.get(node.index())?.machine.as_ref()?.local())
     }
 
     /// Prepares the crash of `node`: drops its undelivered notices and, if `kills` is set, queues a
     /// lost-connection notice for every other running node.
-    pub(super) fn close_connections(&mut self, node: u32) {
+    pub(super) fn close_connections(&mut self, node: HostId) {
         self.notices.retain(|(to, _)| *to != node);
         let Some(Member { id, epoch, addr, .. }) = self.running(node) else { return };
-        for other in 0..self.count() {
+        for other in self.hosts() {
             if self.kills && other != node && self.running(other).is_some() {
                 self.notices.push((other, Notice::Lost(StreamPeer { id, epoch, addr })));
             }
         }
     }
 
-    pub(super) fn dial(&mut self, node: u32, addr: SocketAddr) {
+    pub(super) fn dial(&mut self, node: HostId, addr: SocketAddr) {
         let is_up = node_at(addr).and_then(|there| self.running(there)).is_some();
         let dialed = if is_up { Dialed::Connected } else { Dialed::Refused };
         self.notices.push((node, Notice::Dialed(addr, dialed)));
@@ -39,7 +40,7 @@ impl Cluster {
         let (node, notice) = self.notices.remove(at);
         self.record(|| format!("{node}: {notice:?}"));
 
-        let process = &mut self.processes[node as usize];
+        let process = &mut self.processes[node];
         let now = process.now();
         if let Some(machine) = &mut process.machine {
             notice.deliver(machine, now);
@@ -49,9 +50,9 @@ impl Cluster {
 
     /// Fails if `member` is reported dead by refused connection, while `node` still runs that
     /// epoch.
-    pub(super) fn check_refusal(&self, node: u32, member: &Member) -> Check {
+    pub(super) fn check_refusal(&self, node: HostId, member: &Member) -> Check {
         let is_refused = member.death.as_ref().is_some_and(|death| death.cause == Cause::Refused);
         let runs = || self.running(node).is_some_and(|own| own.epoch == member.epoch);
-        ensure(!(is_refused && runs()), "accuracy", || format!("node {node} runs, and is refused"))
+        ensure(!(is_refused && runs()), Oracle::Accuracy, || format!("node {node} runs, and is refused"))
     }
 }

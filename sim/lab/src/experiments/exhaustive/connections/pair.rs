@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag::Bytes;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::{Epoch, NodeId};
@@ -97,7 +99,7 @@ fn request(body: Bytes) -> Request<'static> {
 impl End {
     fn new(at: usize, story: &Story, search: &Search, now: Now) -> Self {
         let (side, id) = [(Side::Dialer, 1), (Side::Acceptor, 2)][at];
-        let addr = crate::protocol::host::first_addr(id);
+        let addr = crate::protocol::host::first_addr(HostId::new(id));
         let id = NodeId::new(id.into());
         let hello = Hello { cluster: "c".into(), id, epoch: Epoch::new(7), addr, is_guest: false };
 
@@ -367,7 +369,7 @@ impl End {
 impl Pair {
     /// Creates both ends, exchanges their hellos, and starts all calls and messages of `story`.
     pub(super) fn new(story: &Story, search: &Search) -> Self {
-        let now = HostClock::right().read(0);
+        let now = HostClock::right().read(SimTime::ZERO);
         let ends = [0, 1].map(|at| End::new(at, story, search, now));
         let mut pair = Self { ends, now };
 
