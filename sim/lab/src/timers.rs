@@ -117,8 +117,7 @@ impl Timers {
 
     fn put(&mut self, place: usize, timer: Timer) {
         self.heap[place] = timer;
-        self.places[timer.node] =
-            u32::try_from(place).expect("nodes are counted in 32 bits");
+        self.places[timer.node] = u32::try_from(place).expect("nodes are counted in 32 bits");
     }
 }
 

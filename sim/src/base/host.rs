@@ -23,7 +23,9 @@ impl HostId {
     }
 
     /// Returns the hosts of a world that has `count`, in order.
-    pub fn all(count: usize) -> impl ExactSizeIterator<Item = Self> + DoubleEndedIterator + Clone + use<> {
+    pub fn all(
+        count: usize,
+    ) -> impl ExactSizeIterator<Item = Self> + DoubleEndedIterator + Clone + use<> {
         let count = u32::try_from(count).expect("a world has fewer than 2^32 hosts");
         (0..count).map(Self)
     }

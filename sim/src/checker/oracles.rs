@@ -3,9 +3,9 @@
 
 use chinwag_core::membership::{Event, Member};
 
-use super::tamper::{Tamper, Untampered};
 use super::deaths::{Deaths, Truth};
 use super::identities::Subject;
+use super::tamper::{Tamper, Untampered};
 use super::views::{Views, Word, host_of};
 use super::{Check, ensure};
 use crate::base::host::HostId;
@@ -106,13 +106,7 @@ impl Oracles {
 
     /// Checks an event that `node` emits. `are_well` is true if both `node` and the event's subject
     /// are healthy.
-    pub fn event(
-        &mut self,
-        now: SimTime,
-        node: HostId,
-        event: &Event,
-        are_well: bool,
-    ) -> Check {
+    pub fn event(&mut self, now: SimTime, node: HostId, event: &Event, are_well: bool) -> Check {
         self.views.event(node, event)?;
 
         let Some((subject, member)) = self.subject(event) else { return Ok(()) };

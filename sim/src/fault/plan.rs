@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use super::{Fault, MILD_PAUSE_MAX, Quality, text};
 use crate::base::time::SimTime;
+use serde::{Deserialize, Serialize};
 
 /// A fault with its start and end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

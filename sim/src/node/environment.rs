@@ -149,7 +149,11 @@ impl Environment {
     /// see now may have arrived that long ago.
     pub(super) fn stalled_for(&self, host: HostId) -> Duration {
         let host = self.host(host);
-        if host.stalled_until == self.now { self.now.since(host.stalled_since) } else { Duration::ZERO }
+        if host.stalled_until == self.now {
+            self.now.since(host.stalled_since)
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns whether some process has been asked to terminate, and has not ended. Background

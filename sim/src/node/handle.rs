@@ -1,16 +1,16 @@
 //! [`EngineHandle`]: the access of a workload's tasks to their simulated hosts.
 
-use std::time::Duration;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chinwag::Runtime as _;
 use chinwag::runtime::BoxFuture;
 
-use crate::base::host::HostId;
-use crate::base::time::SimTime;
 use super::engine::{Engine, Inner};
 use super::runtime::Virtual;
 use crate::base::choices::{Odds, Site};
+use crate::base::host::HostId;
+use crate::base::time::SimTime;
 
 /// A handle of an [`Engine`] that tasks can hold.
 #[derive(Clone)]

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::checker::groups::groups;
 use chinwag_core::membership::Config;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
+use chinwag_sim::__internals::checker::Oracle;
 use chinwag_sim::__internals::checker::agreement::HostView;
-use chinwag_sim::__internals::checker::deaths::{converges_within};
+use chinwag_sim::__internals::checker::deaths::converges_within;
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::views::id;
 use chinwag_sim::__internals::checker::{Check, Violation};
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::{AddressBook, FIRST_PORT};
-use crate::checker::groups::groups;
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_sim::__internals::checker::Oracle;
 
 /// The interval between two checks for convergence.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ pub(crate) trait Simulation {
     /// views are found correct.
     fn converge(&mut self, span: Duration, converged: &mut Option<Duration>) -> Check {
         let end = SimTime::after(span);
-while converged.is_none() && self.now() < end {
+        while converged.is_none() && self.now() < end {
             self.run_until((self.now() + LOOK_EVERY).min(end))?;
             if self.unconverged().is_none() {
                 *converged = Some(self.now().elapsed());

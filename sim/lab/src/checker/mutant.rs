@@ -9,11 +9,11 @@ use std::sync::Arc;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{Cause, Death, Event, Member, State};
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::tamper::Tamper;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 
 /// A deliberate bug that the simulator gives a node, to test the oracles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,12 +139,7 @@ impl Mutation {
 }
 
 impl Tamper for Mutation {
-    fn event(
-        &mut self,
-        node: HostId,
-        now: SimTime,
-        event: &Event,
-    ) -> Option<Vec<Event>> {
+    fn event(&mut self, node: HostId, now: SimTime, event: &Event) -> Option<Vec<Event>> {
         let defect = self.defect(node, now)?;
 
         if let (Defect::NeverForgives, Event::Died(member)) = (defect, event) {

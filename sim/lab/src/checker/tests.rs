@@ -1,11 +1,11 @@
 //! Each oracle against a broken stream of observations, which it must catch, and a sound one beside
 //! it, which it must not.
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::{Epoch, Incarnation};
 use chinwag_core::membership::{Cause, Config, Death, Event, Member, Plane, State, Stats};
 use chinwag_core::time::{Instant, WallTime};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::checker::views::id;
 use chinwag_sim::__internals::checker::{Check, Violation};
 

@@ -15,14 +15,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anstream::{eprintln, println};
-use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_core::time::nanos;
 use chinwag_lab::search::args;
 use chinwag_lab::search::case::{self, Case};
 use chinwag_lab::search::explore::{Search, search};
 use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run};
 use chinwag_sim::__internals::base::repeat::{Twice, parse_seeds};
 use chinwag_sim::__internals::base::span::span;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::{write_timeline, write_trace};
 use chinwag_sim::__internals::fault::{Plan, Timed};
 use chinwag_sim::fault::{Fault, Quality};

@@ -8,12 +8,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::Config;
 use chinwag_core::rng::Rng;
 use chinwag_core::time::nanos;
 use chinwag_sim::__internals::base::choices::{Choices, Key, Odds, Seeded, Site};
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::fault::Fault;
 

@@ -31,7 +31,7 @@ use std::time::Duration;
 use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::choices::{Choices, Key, Odds, Site};
 use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
-use chinwag_sim::__internals::checker::{Oracle, Check, Violation};
+use chinwag_sim::__internals::checker::{Check, Oracle, Violation};
 use serde_json::{Value, json};
 
 use crate::checker::mutant::Mutant;

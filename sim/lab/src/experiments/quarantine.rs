@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::choices::Seeded;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::fault::{Fault, Nodes, Quality};
 
@@ -162,8 +162,8 @@ pub fn measure(
     }
 
     let dead = world.take_deaths().into_iter();
-let is_well = |host: HostId| host.get() < well;
-let well_dead = dead.filter(|death| is_well(death.observer) && is_well(death.subject));
+    let is_well = |host: HostId| host.get() < well;
+    let well_dead = dead.filter(|death| is_well(death.observer) && is_well(death.subject));
     report.well_dead = well_dead.map(|death| death.subject).collect::<BTreeSet<_>>().len();
 
     report.out.sort_unstable();

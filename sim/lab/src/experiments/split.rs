@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::{Config, Membership};
 use chinwag_sim::__internals::base::choices::Seeded;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::fault::Fault;
 

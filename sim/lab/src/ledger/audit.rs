@@ -1,8 +1,8 @@
 //! [`Audit`]: passes what happens in a cluster to its [`Ledger`].
 
+use chinwag::Members;
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag::Members;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::fault::Timed;
 use chinwag_sim::__internals::node::Auditor;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::fault::Timed;
 use chinwag_sim::fault::Fault;
-use chinwag_sim::__internals::base::time::SimTime;
 
 /// The time after a fault until calls count as undisturbed again. It covers detecting a silent
 /// connection (`keepalive_calls` and `keepalive_timeout`) and opening a new one (`hello_timeout`,

@@ -8,11 +8,11 @@ mod watch;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::pool::lock;
-use chinwag_sim::__internals::checker::{Oracle, Check, Violation, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, Violation, ensure};
 use serde::Serialize;
 
 pub(crate) use self::audit::Audit;
@@ -219,7 +219,9 @@ impl Books {
             Ending::Abandoned => self.calls.abandoned += 1,
         }
 
-        ensure(was_ended.is_none(), Oracle::RpcOnce, || format!("call {id} ends again: {entry:?}"))?;
+        ensure(was_ended.is_none(), Oracle::RpcOnce, || {
+            format!("call {id} ends again: {entry:?}")
+        })?;
         let is_right = match ending {
             Ending::Answered => entry.runs == 1,
             Ending::NeverRan => entry.runs == 0,

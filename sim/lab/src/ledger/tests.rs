@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
+use chinwag_sim::__internals::base::time::SimTime;
 
 use super::{Ledger, Pieces};
 
@@ -121,7 +121,10 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Calls `story` and checks the ledger once per second for 30 s. Returns the name of the first
 /// violated oracle. Host 9 counts as unhealthy.
-fn watched(clear_since: Option<SimTime>, mut story: impl FnMut(&Ledger, u64)) -> Option<&'static str> {
+fn watched(
+    clear_since: Option<SimTime>,
+    mut story: impl FnMut(&Ledger, u64),
+) -> Option<&'static str> {
     let ledger = Ledger::default();
     let mut seconds = 0..30;
     let found = seconds.find_map(|second| {

@@ -1,15 +1,15 @@
 //! The ledger's checks of open calls: they make progress, they reach the right run (process
 //! lifetime) of the peer, and a leaving peer does not cut them off early.
 
-use std::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag::Members;
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::pool::lock;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Oracle, Check, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, ensure};
 
 use super::{Books, Ledger, Ticket};
 
@@ -195,12 +195,17 @@ impl Books {
     }
 
     /// Fails if an open, polled call of a healthy host has made no progress for `MOVES_WITHIN`.
-    fn moves(&self, now: SimTime, clear_since: SimTime, is_well: &impl Fn(HostId) -> bool) -> Check {
-if now.elapsed() < MOVES_WITHIN {
-return Ok(());
-}
+    fn moves(
+        &self,
+        now: SimTime,
+        clear_since: SimTime,
+        is_well: &impl Fn(HostId) -> bool,
+    ) -> Check {
+        if now.elapsed() < MOVES_WITHIN {
+            return Ok(());
+        }
 
-let latest = now - MOVES_WITHIN;
+        let latest = now - MOVES_WITHIN;
         // Calls that a fault delayed get the full `MOVES_WITHIN` after the fault's effects are
         // over.
         if latest < clear_since {

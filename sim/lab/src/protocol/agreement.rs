@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use chinwag_core::membership::Membership;
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_core::membership::Membership;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::checker::agreement::HostView as _;
 use chinwag_sim::__internals::checker::oracles::Oracles;

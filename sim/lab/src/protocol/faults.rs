@@ -1,13 +1,13 @@
 //! Begins and ends the faults of the plan, and starts and stops processes.
 
-use std::time::Duration;
 use std::sync::Arc;
+use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc, Timestamp};
 use chinwag_core::membership::{Local, Membership, Metadata};
 use chinwag_core::rng::mix;
 use chinwag_sim::__internals::base::choices::{Odds, Site};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::trace::record::RecordKind;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::checker::deaths::Truth;
@@ -150,7 +150,8 @@ impl World {
         };
         if self.now < until {
             self.network.flap(number);
-            self.queue.push(self.now + every.max(Duration::from_nanos(1)), WorldEvent::Flap(number));
+            self.queue
+                .push(self.now + every.max(Duration::from_nanos(1)), WorldEvent::Flap(number));
         }
     }
 

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::clock::{SharedHlc, Timestamp};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Destination, Membership, Plane, StreamPeer, Transmit};
 use chinwag_core::time::Now;
 use chinwag_sim::__internals::base::clock::HostClock;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::fault::Conditions;
 use chinwag_sim::__internals::fault::Impostor;
 use chinwag_sim::__internals::network::{FIRST_PORT, INBOX_LEN_MAX, addr};

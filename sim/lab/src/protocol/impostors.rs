@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::fault::Impostor;
 use chinwag_sim::fault::Fault;

@@ -1,13 +1,13 @@
 //! The simulated kernels. A kernel closes the connections of an ended process and refuses new ones.
 //! It does neither for a paused process (`docs/protocol.md` §4.15).
 
-use std::time::Duration;
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::membership::{Dialed, Membership, StreamEnd, StreamPeer};
 use chinwag_core::time::Now;
 use chinwag_sim::__internals::base::choices::Site;
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::__internals::checker::views::id;
 use chinwag_sim::__internals::fault::POWER_CUT;
@@ -48,8 +48,7 @@ impl World {
             && let Some(addr) = machine.poll_dial()
         {
             let dialed = self.dial(node, addr);
-            let takes =
-                if dialed == Dialed::Failed { DIAL_TIMEOUT } else { 2 * LATENCY_MIN };
+            let takes = if dialed == Dialed::Failed { DIAL_TIMEOUT } else { 2 * LATENCY_MIN };
             self.notify(node, takes, Notice::Dialed(addr, dialed));
         }
     }
@@ -128,7 +127,12 @@ impl World {
 
     /// Delivers the notice `said` to `node`. Drops it if process number `generation` has ended, and
     /// retries later if the process cannot read.
-    pub(super) fn take_notice(&mut self, node: HostId, generation: u32, said: Box<Notice>) -> Check {
+    pub(super) fn take_notice(
+        &mut self,
+        node: HostId,
+        generation: u32,
+        said: Box<Notice>,
+    ) -> Check {
         let host = &self.hosts[node];
         if host.generation != generation || host.machine.is_none() {
             return Ok(());

@@ -12,13 +12,13 @@ mod node;
 
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::clock::DRIFT_MAX_DEFAULT;
 use chinwag_core::membership::{Config, Destination, Membership, Plane};
 use chinwag_core::time::Now;
 use chinwag_sim::__internals::base::choices::{Choices, Key, Odds, Site};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::queue::Queue;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::TraceHash;
 use chinwag_sim::__internals::base::trace::record::{RecordKind, Trace};
 use chinwag_sim::__internals::checker::Check;
@@ -88,7 +88,13 @@ impl Default for Setup {
 impl Setup {
     /// Returns a setup for measurements: the nodes start 1 ms apart, and the oracles are off.
     pub fn unchecked(nodes: usize, config: Config) -> Self {
-        Self { nodes, config, start_every: Duration::from_millis(1), checks: false, ..Self::default() }
+        Self {
+            nodes,
+            config,
+            start_every: Duration::from_millis(1),
+            checks: false,
+            ..Self::default()
+        }
     }
 }
 
@@ -198,7 +204,8 @@ impl World {
         world.oracles.views.set_forges(world.plan.forges());
 
         for node in world.all_hosts().filter(|node| !world.setup.absent.contains(node)) {
-            let at = SimTime::after(node.get() * world.setup.start_every.max(Duration::from_nanos(1)));
+            let at =
+                SimTime::after(node.get() * world.setup.start_every.max(Duration::from_nanos(1)));
             world.queue.push(at, WorldEvent::Start(node));
         }
 
@@ -214,8 +221,8 @@ impl World {
         world
     }
 
-fn all_hosts(&self) -> impl ExactSizeIterator<Item = HostId> + use<> {
-HostId::all(self.hosts.len())
+    fn all_hosts(&self) -> impl ExactSizeIterator<Item = HostId> + use<> {
+        HostId::all(self.hosts.len())
     }
 
     /// Handles all events up to and including true (simulator) time `until`.

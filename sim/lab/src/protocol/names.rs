@@ -44,7 +44,8 @@ impl World {
         }
         if host.conditions.is_paused() {
             // Retry until the process resumes.
-            self.queue.push(self.now + Duration::from_millis(100), WorldEvent::Seeds(node, generation));
+            self.queue
+                .push(self.now + Duration::from_millis(100), WorldEvent::Seeds(node, generation));
             return Ok(());
         }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{Event, Membership, Plane, Stats, StreamPeer};
@@ -10,6 +9,7 @@ use chinwag_core::time::nanos;
 use chinwag_core::time::{Instant, Now, WallTime};
 use chinwag_core::wire::datagram::STAMP_AT;
 use chinwag_sim::__internals::base::choices::{Odds, Site};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::trace::digest;
 use chinwag_sim::__internals::base::trace::record::{RecordKind, Way};
 use chinwag_sim::__internals::checker::deaths::Truth;
@@ -285,7 +285,10 @@ impl World {
         let failed = StreamFailed { node, generation, to: transmit.to, is_refused: false };
         let Some(to) = self.network.addresses.host_at(self.now, transmit.to.addr) else {
             if is_stream {
-                self.queue.push(self.now + Duration::from_millis(1), WorldEvent::StreamFailed(Box::new(failed)));
+                self.queue.push(
+                    self.now + Duration::from_millis(1),
+                    WorldEvent::StreamFailed(Box::new(failed)),
+                );
             }
             self.spares.give(payload);
             return;
@@ -472,7 +475,10 @@ impl World {
         }
 
         let failed = StreamFailed { node: from, generation, to: transmit.to, is_refused };
-        self.queue.push(self.now + Duration::from_micros(500), WorldEvent::StreamFailed(Box::new(failed)));
+        self.queue.push(
+            self.now + Duration::from_micros(500),
+            WorldEvent::StreamFailed(Box::new(failed)),
+        );
         Ok(())
     }
 }

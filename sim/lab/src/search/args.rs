@@ -1,12 +1,11 @@
 //! Parsers for command-line arguments: durations, groups of nodes, faults and replay tokens.
 
-
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::excerpt;
 use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::span::span;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::fault::{Plan, Timed};
 use chinwag_sim::fault::{Fault, Nodes};
 

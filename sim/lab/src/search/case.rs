@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::choices::{Choices, Recorder, Seeded, Tape};
 use chinwag_sim::__internals::base::minimise::{Minimised, Parts, TimeLimit, minimise_while};
 use chinwag_sim::__internals::base::shell::quoted;
 use chinwag_sim::__internals::base::span::span_text;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::timeline::Heading;
 use chinwag_sim::__internals::base::trace::{write_timeline, write_trace};
 use chinwag_sim::__internals::fault::{Plan, Timed, text, weaker};
@@ -124,7 +124,7 @@ impl Case {
     fn within(&self, span: Duration) -> Self {
         let mut plan = self.plan().clone();
         let end = SimTime::after(span);
-plan.faults.retain(|timed| timed.at < end);
+        plan.faults.retain(|timed| timed.at < end);
         for timed in plan.faults.iter_mut().filter(|timed| timed.until != SimTime::NEVER) {
             timed.until = timed.until.min(end);
         }
@@ -196,9 +196,11 @@ impl Case {
     /// Returns variants of the case with a shorter fault phase. `outcome` is that of its run.
     fn shorter(&self, outcome: &RunOutcome) -> Vec<Self> {
         let span = self.scenario.span;
-        let failed_at = outcome.failure.as_ref().map_or(SimTime::NEVER, |failure| failure.at + NANO);
-        let end_of =
-            |timed: &Timed| if timed.until == SimTime::NEVER { timed.at + NANO } else { timed.until };
+        let failed_at =
+            outcome.failure.as_ref().map_or(SimTime::NEVER, |failure| failure.at + NANO);
+        let end_of = |timed: &Timed| {
+            if timed.until == SimTime::NEVER { timed.at + NANO } else { timed.until }
+        };
         let last_end = self.plan().faults.iter().map(end_of).max().map_or(SECOND, SimTime::elapsed);
 
         let spans = [failed_at.elapsed(), last_end, span / 2, span / 4 * 3, whole_seconds(span)];
@@ -209,7 +211,7 @@ impl Case {
 
 /// Rounds `time` down.
 const fn whole_seconds(time: Duration) -> Duration {
-Duration::from_secs(time.as_secs())
+    Duration::from_secs(time.as_secs())
 }
 
 /// Returns variants of `timed` that are rounder, shorter or weaker. Some may equal `timed`.
@@ -217,12 +219,13 @@ fn simpler_faults(timed: &Timed) -> Vec<Timed> {
     let Timed { at, until, .. } = *timed;
 
     // Whole seconds are easier to read. Always round down, so that shrinking terminates.
-    let mut simpler = vec![Timed { at: SimTime::after(whole_seconds(at.elapsed())), ..timed.clone() }];
+    let mut simpler =
+        vec![Timed { at: SimTime::after(whole_seconds(at.elapsed())), ..timed.clone() }];
     if until != SimTime::NEVER {
         let lasts = until.since(at);
         if lasts > 2 * SECOND {
             let until = SimTime::after(whole_seconds(until.elapsed()));
-simpler.push(Timed { until, ..timed.clone() });
+            simpler.push(Timed { until, ..timed.clone() });
         }
         let shorter = if lasts > Duration::from_millis(20) { lasts / 2 } else { lasts };
         simpler.push(Timed { until: at + shorter, ..timed.clone() });
@@ -415,10 +418,7 @@ pub fn heading(scenario: &Scenario, replay: Option<String>) -> Heading {
     let Scenario { nodes, seed, span, absent, .. } = scenario;
     let present = nodes - absent.len();
     Heading {
-        title: format!(
-            "chinwag-sim: {present} nodes, seed {seed}, {}",
-            span_text(*span)
-        ),
+        title: format!("chinwag-sim: {present} nodes, seed {seed}, {}", span_text(*span)),
         nodes: (0..*nodes).map(|node| format!("host {node}")).collect(),
         replay,
     }

@@ -15,15 +15,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::clock::DRIFT_MAX_DEFAULT;
 use chinwag_core::membership::{Config, Planes};
 use chinwag_core::rng::Rng;
 use chinwag_core::time::nanos;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::checker::agreement::HostView;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Oracle, Check, Violation};
+use chinwag_sim::__internals::checker::{Check, Oracle, Violation};
 use chinwag_sim::__internals::fault::{Plan, Timed};
 use chinwag_sim::fault::Fault;
 
@@ -90,7 +90,7 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
 
     // The deaths fall on any phase of the probe schedule.
     let phase = Duration::from_nanos(rng.below_u64(nanos(5 * config.probe_interval)));
-world.run_until(world.now() + phase)?;
+    world.run_until(world.now() + phase)?;
     for loss in &losses {
         if !loss.gap.is_zero() {
             world.run_until(world.now() + loss.gap)?;
@@ -132,7 +132,11 @@ fn draw_losses(mut nodes: Vec<HostId>, rng: &mut Rng) -> Vec<Loss> {
     let draw = |_| Loss {
         node: nodes.swap_remove(rng.index(nodes.len())),
         end: ends[rng.index(ends.len())],
-        gap: if are_together { Duration::ZERO } else { Duration::from_nanos(rng.below_u64(nanos(GAP_MAX))) },
+        gap: if are_together {
+            Duration::ZERO
+        } else {
+            Duration::from_nanos(rng.below_u64(nanos(GAP_MAX)))
+        },
     };
     (0..count).map(draw).collect()
 }

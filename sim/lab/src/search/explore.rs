@@ -1,19 +1,19 @@
 //! Runs a scenario under many seeds, on several threads with one simulated cluster each, until a
 //! seed fails.
 
-use std::time::Duration;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::ops::Range;
 use std::sync::Mutex;
+use std::time::Duration;
 
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::rng::mix;
 use chinwag_sim::__internals::base::pool::{self, lock};
 use chinwag_sim::__internals::base::repeat::{Twice, causes};
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::digest;
-use chinwag_sim::__internals::checker::{Oracle, Violation};
 use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
+use chinwag_sim::__internals::checker::{Oracle, Violation};
 use chinwag_sim::__internals::fault::FAMILIES;
 use chinwag_sim::__internals::fault::swarm::odd_families;
 
@@ -96,7 +96,8 @@ fn compare(one: RunOutcome, other: RunOutcome) -> RunOutcome {
 
     let detail = format!("two runs of this seed were not the same. {}", causes());
     let violation = Violation { oracle: Oracle::Determinism, detail };
-    let failure = Failure { violation, at: SimTime::after(one.virtual_time), event: one.tally.events };
+    let failure =
+        Failure { violation, at: SimTime::after(one.virtual_time), event: one.tally.events };
     RunOutcome { failure: Some(failure), ..one }
 }
 

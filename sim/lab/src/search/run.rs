@@ -2,20 +2,20 @@
 
 mod node;
 
-use std::time::Duration;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::choices::{Choices, Seeded, Tape};
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::TraceHash;
 use chinwag_sim::__internals::base::trace::record::{Record, Trace};
 use chinwag_sim::__internals::checker::deaths::{Detection, converges_within};
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::tally::{EVENT_NAMES, Tally};
-use chinwag_sim::__internals::checker::{Oracle, Check, Violation, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, Violation, ensure};
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::fault::swarm;
 use serde::{Deserialize, Serialize};
@@ -204,7 +204,11 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     let setup = Setup {
         nodes: scenario.nodes,
         config: scenario.config.clone(),
-        start_every: if scenario.nodes <= 64 { Duration::from_millis(10) } else { Duration::from_millis(1) },
+        start_every: if scenario.nodes <= 64 {
+            Duration::from_millis(10)
+        } else {
+            Duration::from_millis(1)
+        },
         story_lines: scenario.story_lines,
         checks: scenario.checks,
         traces: scenario.traces,
@@ -290,8 +294,7 @@ impl RunOutcome {
     pub fn report(&self, scenario: &Scenario, wall_s: f64) -> Value {
         let virtual_s = self.virtual_time.as_secs_f64();
         let node_seconds = virtual_s * f64::from(u32::try_from(scenario.nodes).unwrap_or(u32::MAX));
-        let per =
-            |count: u64, of: f64| if of > 0.0 { round(count as f64 / of) } else { 0.0 };
+        let per = |count: u64, of: f64| if of > 0.0 { round(count as f64 / of) } else { 0.0 };
 
         let emitted = EVENT_NAMES
             .iter()

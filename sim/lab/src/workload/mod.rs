@@ -30,14 +30,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag::messages::{Layouts, Message};
 use chinwag::protocol::clock::DRIFT_MAX_DEFAULT;
 use chinwag::server::{Handler, Methods};
 use chinwag::{Client, Context, Node, Service, Status, Timestamp, View};
 use chinwag_sim::__internals::base::choices::{Odds, Site};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Oracle, Check, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, ensure};
 use chinwag_sim::__internals::node::{Cluster, EngineHandle};
 use futures_util::future::poll_immediate;
 
@@ -351,15 +351,15 @@ impl User {
     }
 
     /// Returns the host that comes `steps` after this one. The first follows the last.
-pub(super) fn host_after(&self, steps: u32) -> HostId {
-HostId::new((self.host.get() + steps) % self.hosts)
-}
+    pub(super) fn host_after(&self, steps: u32) -> HostId {
+        HostId::new((self.host.get() + steps) % self.hosts)
+    }
 
-/// Starts an awkward behaviour, a stream or a unary call against a random node.
-fn start_random_call(&self, node: &Node, open: &Arc<()>) {
+    /// Starts an awkward behaviour, a stream or a unary call against a random node.
+    fn start_random_call(&self, node: &Node, open: &Arc<()>) {
         // Choice 0 calls the next node. Other choices reach every node, including this one.
         let skipped = self.choose(1, Odds::up_to(self.hosts - 1));
-let to = self.host_after(1 + skipped);
+        let to = self.host_after(1 + skipped);
 
         let oddity = self.choose(16, Odds { per_million: 60_000, most: 5 });
         if oddity > 0 {
@@ -520,8 +520,9 @@ let to = self.host_after(1 + skipped);
             let is_offered = Arc::new(AtomicBool::new(true));
             let here = Here { user: self.clone(), is_offered: is_offered.clone() };
             if let Err(error) = node.add_service(Guest(here)) {
-                self.ledger
-                    .note(ensure(false, Oracle::Services, || format!("node {}: {error}", self.host)));
+                self.ledger.note(ensure(false, Oracle::Services, || {
+                    format!("node {}: {error}", self.host)
+                }));
                 return;
             }
 

@@ -15,11 +15,11 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag::cluster::OnRuntime;
 use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag::{Builder, Bytes, Client, Context, Node, Status};
 use chinwag_sim::__internals::base::choices::Odds;
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::pool::lock;
 use chinwag_sim::__internals::checker::views::id;
 

@@ -6,14 +6,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag::client::CallReader;
 use chinwag::messages::{Body, Layouts, Method, Received, Streaming};
 use chinwag::server::StreamHandler;
 use chinwag::{Client, Context, Incoming, Node, Outgoing, Status, Timestamp, View};
 use chinwag_sim::__internals::base::choices::Odds;
-use chinwag_sim::__internals::checker::{Oracle, ensure};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::checker::views::id;
+use chinwag_sim::__internals::checker::{Oracle, ensure};
 use futures_util::future::{join, select};
 
 use super::{HURRY, Here, PATIENCE, User, Work, is_after};

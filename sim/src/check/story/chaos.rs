@@ -1,6 +1,7 @@
 //! Turns a story's calls of `World::chaos` into numbered faults.
 
-use super::{Origin, StoryRun};
+use super::StoryRun;
+use super::faults::Origin;
 use crate::base::host::HostId;
 use crate::check::hosts::no_host;
 use crate::check::outcome::SWARM_FIRST;

@@ -1,11 +1,51 @@
-//! The warnings that are known only at the end of a run.
+//! The warnings about parts of a story that have no effect, or that make it slow.
+
+use std::io::Write;
 
 use super::StoryRun;
 use crate::base::system::{self, Sleep};
+use crate::check::outcome::SWARM_FIRST;
 use crate::check::world::World;
 use crate::fault::{Concern, Mistake};
+use crate::node::owner;
+
+/// The number of polls at one instant at which a test with tokio is warned of a busy loop.
+pub(super) const POLLS_TO_WARN: u32 = 20_000;
 
 impl StoryRun<'_> {
+    /// Prints a warning that a busy loop makes the test seem to hang. The warning bypasses the
+    /// harness's capture of output.
+    pub(super) fn warn_of_busy_loop(&self) {
+        let host = self.cluster.engine.inner().state().scheduler.polled_last;
+        _ = writeln!(
+            std::io::stderr(),
+            "chinwag-sim: seed {} at {:?}: tasks have run {POLLS_TO_WARN} times without a pause, \
+             the last one of {}. If one spins, as in a `select!` on a closed channel, this run \
+             will be very slow.",
+            self.world.seed(),
+            self.world.now(),
+            owner(host)
+        );
+    }
+
+    /// Warns that the story has called `calm` right after `method`, which is `chaos` or `swarm`.
+    pub(super) fn warn_of_calmed(&self, concern: Concern, method: &str) {
+        let warning = format!(
+            "a {method} never begins, because `calm` ends it first: await `World::run_for` between \
+             them"
+        );
+        self.world.orders(|orders| orders.warnings.push((concern, warning)));
+    }
+
+    /// Warns of the test's own faults that have not begun.
+    pub(super) fn warn_of_future_faults(&self, mistake: Mistake) {
+        let now = self.cluster.engine.now();
+        let mut own = self.faults.range(..SWARM_FIRST).map(|(_, fault)| fault);
+        if let Some(fault) = own.find(|fault| fault.timed.at > now) {
+            self.world.warn(mistake, fault, fault.timed.at);
+        }
+    }
+
     /// Takes all warnings of the run.
     pub(super) fn take_warnings(&mut self) -> Vec<(Concern, String)> {
         let mut warnings = self.world.orders(|orders| std::mem::take(&mut orders.warnings));

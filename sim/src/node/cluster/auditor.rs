@@ -2,8 +2,8 @@
 
 use chinwag::Members;
 
-use crate::base::time::SimTime;
 use crate::base::host::HostId;
+use crate::base::time::SimTime;
 use crate::checker::Check;
 use crate::fault::Timed;
 

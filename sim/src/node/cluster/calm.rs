@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-
 use chinwag::Node;
 
 use super::Cluster;
 use crate::base::choices::Tape;
-use crate::base::trace::TraceHash;
-use crate::base::trace::record::Trace;
 use crate::base::host::HostId;
 use crate::base::time::SimTime;
+use crate::base::trace::TraceHash;
+use crate::base::trace::record::Trace;
 use crate::checker::Check;
 use crate::checker::tally::Tally;
 use crate::network::{AddressBook, FIRST_PORT};

@@ -117,7 +117,9 @@ impl Processes {
         }
     }
 
-    pub(super) fn hosts(&self) -> impl ExactSizeIterator<Item = HostId> + DoubleEndedIterator + use<> {
+    pub(super) fn hosts(
+        &self,
+    ) -> impl ExactSizeIterator<Item = HostId> + DoubleEndedIterator + use<> {
         HostId::all(self.sites.len())
     }
 

@@ -100,8 +100,7 @@ impl<'a> Survey<'a> {
     /// something else, such as a guest, replaces no other.
     pub(crate) fn hosts_for(self, chaos: &Chaos) -> Hosts {
         let all = self.processes.hosts();
-        let mut hosts =
-            Hosts { count: all.len(), targets: Vec::new(), spares: Vec::new() };
+        let mut hosts = Hosts { count: all.len(), targets: Vec::new(), spares: Vec::new() };
 
         for host in all.filter(|host| !chaos.exempt.contains(&host.get())) {
             if self.processes.is_in_service(host) || self.faults.reserves(host) {

@@ -78,7 +78,7 @@ impl Cluster {
     /// defect, and no call to that node is open for the defect to break.
     pub(super) fn puts_off(&self, number: usize) -> bool {
         let Fault::Leave(node) = self.faults.timed(number).fault else { return false };
-let host = HostId::new(node);
+        let host = HostId::new(node);
         self.oracles.tamper.hangs_up(host, self.engine.now()) && !self.auditor.is_called(host)
     }
 

@@ -3,12 +3,10 @@
 
 mod kernel;
 
-use std::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{
@@ -17,12 +15,14 @@ use chinwag_core::membership::{
 use chinwag_core::rng::mix;
 use chinwag_core::time::{Instant, Now};
 use chinwag_sim::__internals::base::clock::HostClock;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::record::says;
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::tally::{EVENT_NAMES, event_index};
 use chinwag_sim::__internals::checker::tamper::Tamper as _;
 use chinwag_sim::__internals::checker::views::{Word, id};
-use chinwag_sim::__internals::checker::{Oracle, Check, Violation, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, Violation, ensure};
 use chinwag_sim::__internals::network::node_at;
 
 use super::digest::Digest;
@@ -99,8 +99,13 @@ impl Cluster {
         config: &Config,
         mutant: Option<Mutant>,
     ) -> Result<Self, Violation> {
-        let process =
-            || Process { machine: None, at: SimTime::ZERO, starts: 0, own_version: u64::MAX, digest: None };
+        let process = || Process {
+            machine: None,
+            at: SimTime::ZERO,
+            starts: 0,
+            own_version: u64::MAX,
+            digest: None,
+        };
         let mut cluster = Self {
             config: config.clone(),
             processes: (0..nodes).map(|_| process()).collect(),
@@ -135,8 +140,8 @@ impl Cluster {
         self.emitted = [0; EVENT_NAMES.len()];
     }
 
-fn hosts(&self) -> impl Iterator<Item = HostId> + Clone + use<> {
-HostId::all(self.processes.len())
+    fn hosts(&self) -> impl Iterator<Item = HostId> + Clone + use<> {
+        HostId::all(self.processes.len())
     }
 
     /// Returns the number of distinct `(node, epoch, incarnation)` that have been suspected.
@@ -163,7 +168,7 @@ HostId::all(self.processes.len())
         due.sort_unstable();
         acts.extend(due.into_iter().map(|(_, node)| Act::Fire(node)));
 
-let is_up = |node: &HostId| self.processes[*node].machine.is_some();
+        let is_up = |node: &HostId| self.processes[*node].machine.is_some();
         if self.crashes_left > 0 {
             acts.extend(self.hosts().filter(is_up).map(Act::Crash));
         }
@@ -256,7 +261,9 @@ let is_up = |node: &HostId| self.processes[*node].machine.is_some();
             return if is_stream { self.fail(payload) } else { Ok(()) };
         }
 
-        let Some(bytes) = &self.mutation.input(node, SimTime::ZERO, payload.peer.id, &payload.bytes) else {
+        let Some(bytes) =
+            &self.mutation.input(node, SimTime::ZERO, payload.peer.id, &payload.bytes)
+        else {
             return Ok(());
         };
         let process = &mut self.processes[node];
@@ -395,7 +402,8 @@ let is_up = |node: &HostId| self.processes[*node].machine.is_some();
     /// Returns whether no payload is in flight, and every running node sees exactly the other
     /// running nodes, alive and in their current epoch and incarnation.
     pub(super) fn is_converged(&self) -> bool {
-        let up: Vec<(HostId, &Membership)> = self.hosts()
+        let up: Vec<(HostId, &Membership)> = self
+            .hosts()
             .zip(&self.processes)
             .filter_map(|(node, process)| Some((node, process.machine.as_ref()?)))
             .collect();

@@ -63,7 +63,8 @@ fn a_defect_is_found_by_the_shortest_order_and_replayed() {
 #[test]
 #[ignore = "slow"]
 fn one_that_hears_nothing_does_not_heal() {
-    let mutant = Some(Mutant { defect: Defect::NeverForgives, node: Some(0), since: SimTime::ZERO });
+    let mutant =
+        Some(Mutant { defect: Defect::NeverForgives, node: Some(0), since: SimTime::ZERO });
     let broken = Search { nodes: 2, depth: 10, mutant, ..Search::default() };
     let failure = search(&broken).failure.expect("found");
     assert_eq!(failure.violation.oracle, Oracle::Convergence, "{failure:?}");

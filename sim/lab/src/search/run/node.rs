@@ -1,17 +1,17 @@
 //! Runs one scenario at node level: a cluster of whole nodes under the standard workload of calls.
 
-use std::time::Duration;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::base::time::SimTime;
 use chinwag::{Node, Secret};
 use chinwag_sim::__internals::base::choices::Choices;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Oracle, Check, Violation, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, Violation, ensure};
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::SEEDS;
 use chinwag_sim::__internals::node::{Boot, Cluster, Configure, Recording, Setup, Startup};
@@ -112,7 +112,8 @@ impl Run {
     /// Checks that every healthy node can call every healthy node within `REACHES_WITHIN`.
     fn reach_each_other(&mut self) -> Check {
         let well = self.cluster.well();
-        let of = |&(host, node): &(HostId, &Node)| (User { host, ..self.user.clone() }, node.clone());
+        let of =
+            |&(host, node): &(HostId, &Node)| (User { host, ..self.user.clone() }, node.clone());
         let users: Vec<_> = self.cluster.well_views().iter().map(of).collect();
 
         let story = async move {

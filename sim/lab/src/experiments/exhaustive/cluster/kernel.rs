@@ -4,9 +4,9 @@
 
 use std::net::SocketAddr;
 
-use chinwag_sim::__internals::base::host::HostId;
 use chinwag_core::membership::{Cause, Dialed, Member, StreamPeer};
-use chinwag_sim::__internals::checker::{Oracle, Check, ensure};
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::checker::{Check, Oracle, ensure};
 use chinwag_sim::__internals::network::node_at;
 
 use super::Cluster;
@@ -53,6 +53,8 @@ impl Cluster {
     pub(super) fn check_refusal(&self, node: HostId, member: &Member) -> Check {
         let is_refused = member.death.as_ref().is_some_and(|death| death.cause == Cause::Refused);
         let runs = || self.running(node).is_some_and(|own| own.epoch == member.epoch);
-        ensure(!(is_refused && runs()), Oracle::Accuracy, || format!("node {node} runs, and is refused"))
+        ensure(!(is_refused && runs()), Oracle::Accuracy, || {
+            format!("node {node} runs, and is refused")
+        })
     }
 }

@@ -1,0 +1,124 @@
+//! Checks, numbers and schedules the faults of a story. A replay token names them by these numbers.
+
+use std::time::Duration;
+
+use super::StoryRun;
+use crate::base::host::HostId;
+use crate::check::hosts::no_host;
+use crate::check::world::Swarm;
+use crate::checker::finding::Finding;
+use crate::checker::{Check, Oracle, Violation};
+use crate::fault::swarm;
+use crate::fault::{Fault, Mistake, Scheduled};
+
+/// The source of a fault.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The story has scheduled the fault itself.
+    Story,
+    /// A swarm or a chaos has drawn the fault.
+    Drawn,
+}
+
+impl StoryRun<'_> {
+    /// Checks a fault that the story has scheduled itself, and adds it.
+    pub(super) fn add_own_fault(&mut self, fault: Scheduled) -> Check {
+        self.check_hosts_of(&fault.timed.fault)?;
+
+        let hosts = self.cluster.setup.nodes;
+        let is_past = fault.timed.at < self.cluster.engine.now();
+        if let Some(mistake) = Mistake::of(&fault.timed.fault, hosts) {
+            self.world.warn(mistake, &fault, fault.timed.at);
+        } else if is_past {
+            self.world.warn(Mistake::InThePast, &fault, fault.timed.at);
+        }
+
+        self.partitions.add(&fault.timed.fault);
+        self.add(fault, Origin::Story);
+        Ok(())
+    }
+
+    /// Fails if `fault` can have no effect, because it names a host that does not exist.
+    fn check_hosts_of(&self, fault: &Fault) -> Check {
+        let hosts = self.cluster.setup.nodes;
+        let (from, to) = fault.hosts();
+        let is_missing = |host: &HostId| host.index() >= hosts;
+
+        if !fault.is_between_nodes() {
+            let missing = from.into_iter().chain(to).filter(is_missing).max();
+            let Some(host) = missing else { return Ok(()) };
+            return Err(Violation { oracle: Oracle::Test, detail: no_host(host, hosts) });
+        }
+
+        // A fault between nodes has an effect as long as one host of each side exists.
+        let mut lowest = [from, to].into_iter().filter_map(|side| side.into_iter().min());
+        let Some(host) = lowest.find(is_missing) else { return Ok(()) };
+        self.cluster.judge().fail_unless_tolerated(Finding::EmptyPartition, &no_host(host, hosts))
+    }
+
+    /// Draws the faults of a swarm that begins now and lasts for `span`, and adds them.
+    pub(super) fn draw_swarm(&mut self, span: Duration, sort: Swarm) {
+        let now = self.cluster.engine.now();
+        let nodes = self.cluster.setup.nodes;
+        let draw = match sort {
+            Swarm::Usual => swarm::plan,
+            Swarm::Odd => swarm::odd,
+        };
+        let plan =
+            self.cluster.engine.with(|state| draw(&mut *state.env.random.choices, nodes, span));
+
+        for timed in plan.faults {
+            let fault = &timed.fault;
+            // Skip `Ipv6`, which must be set before the simulation starts. Skip `Twin`, which would
+            // share the state that users keep per node id, such as a disk.
+            if !fault.is_operation() && !matches!(fault, Fault::Ipv6(_) | Fault::Twin { .. }) {
+                self.add(Scheduled::from(timed).delayed_by(now.elapsed()), Origin::Drawn);
+            }
+        }
+    }
+
+    /// Numbers a fault, and schedules as much of it as the replay token keeps.
+    pub(super) fn add(&mut self, mut timed: Scheduled, origin: Origin) {
+        if self.cluster.processes.are_programs() {
+            let possible = without_builder(&timed.timed.fault);
+            if origin == Origin::Story && possible.as_ref() != Some(&timed.timed.fault) {
+                self.world.warn(Mistake::NeedsBuilder, &timed, timed.timed.at);
+            }
+            let Some(possible) = possible else { return };
+            timed.timed.fault = possible;
+        }
+
+        let number = self.take_number(origin);
+        if let Some(kept) = &self.input.token.kept {
+            let Some(kept) = kept.iter().find(|kept| kept.number == number) else { return };
+            timed = kept.applied(timed);
+        }
+
+        self.faults.insert(number, timed.clone());
+        self.numbers_in_cluster.insert(number, self.cluster.faults.next_number());
+        match origin {
+            Origin::Drawn => self.cluster.schedule_drawn(timed),
+            Origin::Story => self.cluster.schedule_own(timed),
+        }
+    }
+
+    fn take_number(&mut self, origin: Origin) -> usize {
+        let next = match origin {
+            Origin::Story => &mut self.next_own_number,
+            Origin::Drawn => &mut self.next_drawn_number,
+        };
+        let number = *next;
+        *next += 1;
+        number
+    }
+}
+
+/// Adapts `fault` to a host whose program builds its own node. Removes the effects that need a
+/// change to the node's builder, and returns `None` if the whole fault needs one.
+fn without_builder(fault: &Fault) -> Option<Fault> {
+    match *fault {
+        Fault::Twin { .. } | Fault::Foreign(_) => None,
+        Fault::Crash { node, .. } => Some(Fault::Crash { node, moves: false, keeps_clock: false }),
+        _ => Some(fault.clone()),
+    }
+}
