@@ -98,7 +98,7 @@ impl HostClock {
     }
 
     /// Resumes the stopped clocks at the true time `at`. Does nothing if they run.
-    pub fn go_on(&mut self, at: SimTime) {
+    pub fn resume(&mut self, at: SimTime) {
         let Some((stopped_at, wall_stops)) = self.stopped.take() else { return };
         self.since = at;
         if !wall_stops {
@@ -165,7 +165,7 @@ mod tests {
             assert_eq!(asleep.mono.as_nanos(), 10 * second);
             let wall = Duration::from_nanos(asleep.wall.as_nanos() - WALL_START.as_nanos());
             assert_eq!(wall.as_secs(), 10 + wall_shows);
-            clock.go_on(15 * second);
+            clock.resume(15 * second);
             assert_eq!(clock.read(15 * second), asleep, "nothing jumps as it goes on");
             assert_eq!(clock.read(17 * second).mono.as_nanos(), 12 * second);
             let due = clock.true_time(Instant::from_nanos(11 * second));

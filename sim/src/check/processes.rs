@@ -10,7 +10,7 @@ use chinwag_core::membership::Membership;
 use super::handles::Handles;
 use super::world::{ClusterOrder, World};
 use crate::base::host::HostId;
-use crate::checker::views::Word;
+use crate::checker::views::OwnState;
 use crate::disk::Disk;
 use crate::node::{Program, StackReport, Startup, Supervisor, VirtualTimer};
 
@@ -145,7 +145,7 @@ impl<T> Process<T> {
     /// last call.
     #[doc(hidden)]
     pub fn report_stack(&self, membership: &Membership, events: Vec<Event>) {
-        let word = Word::new(membership.has_left(), &membership.stats());
+        let word = OwnState::new(membership.has_left(), &membership.stats());
         let report = StackReport { view: membership.snapshot(), word, events };
         self.handles.world.engine().state().programs.stack_reports.push(report);
     }

@@ -220,9 +220,9 @@ fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
     };
 
     let mut again: Vec<StoryOutcome> = (1..=REPEATS).map(rerun).collect();
-    if has_parted(&again) || !again.iter().all(fails_alike) {
+    if have_diverged(&again) || !again.iter().all(fails_alike) {
         // The report can show where two runs differ only if it has two such runs.
-        while !has_parted(&again) && again.len() < REPEATS_MAX {
+        while !have_diverged(&again) && again.len() < REPEATS_MAX {
             again.push(rerun(again.len() + 1));
         }
         return test.report_once(seed, first, &again, fails_alike);
@@ -246,7 +246,7 @@ fn examine(test: &Test, token: &Token, first: &Failed, story: &BoxedStory<'_>) {
 }
 
 /// Returns whether the traces of `runs` are not all equal.
-fn has_parted(runs: &[StoryOutcome]) -> bool {
+fn have_diverged(runs: &[StoryOutcome]) -> bool {
     runs.iter().any(|outcome| outcome.hash != runs[0].hash)
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::world::{LOOK_EVERY, World, millis, secs};
+use super::world::{CHECK_INTERVAL, World, millis, secs};
 use crate::base::host::HostId;
 use crate::node::Obstacle;
 
@@ -58,7 +58,7 @@ impl World {
                 Some(Obstacle::Stopped | Obstacle::Endless) => return,
                 None => panic!("`boot` is not done on host {host} after a minute"),
             }
-            self.run_for(LOOK_EVERY).await;
+            self.run_for(CHECK_INTERVAL).await;
         }
     }
 

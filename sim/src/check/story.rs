@@ -250,7 +250,7 @@ impl<'a> StoryRun<'a> {
         cluster.processes.spare_hosts = spare_hosts;
         cluster.oracles.views.allow_users();
 
-        world.is_made(Arc::clone(cluster.engine.inner()));
+        world.attach_engine(Arc::clone(cluster.engine.inner()));
         Self {
             input,
             world,

@@ -26,7 +26,7 @@ use crate::network::Regions;
 use crate::node::{Boot, Configure, Hook, Inner, Moment, Obstacle, Startup, Virtual, VirtualTimer};
 
 /// The interval at which a waiting test checks whether the cluster has started or converged.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The virtual time after which a test that nothing has woken fails as stuck.
 pub(super) const WAIT_MAX: Duration = secs(3_600);
 /// The longest time that a node may take to shut down, whatever it was doing.
@@ -95,9 +95,9 @@ pub(super) struct Orders {
     /// Whether the test has asked to end all faults.
     pub(super) calm: bool,
     /// The tasks that wait for a check of convergence.
-    pub(super) look_waiters: Vec<Waker>,
+    pub(super) convergence_waiters: Vec<Waker>,
     /// The result of the last check of convergence, or `None` if a new check is wanted.
-    pub(super) look: Option<Look>,
+    pub(super) convergence: Option<Convergence>,
     pub(super) wants_tokio: bool,
     preempts_tasks: bool,
     pub(super) tolerated: BTreeSet<Finding>,
@@ -151,7 +151,7 @@ pub(super) struct ClusterOrder {
 }
 
 #[derive(Clone)]
-pub(super) enum Look {
+pub(super) enum Convergence {
     Converged,
     /// The views are right, but a program has failed recently, and may do so again.
     Unproven,
@@ -165,7 +165,7 @@ impl World {
         Self { shared: Arc::new(shared) }
     }
 
-    pub(super) fn is_made(&self, engine: Arc<Inner>) {
+    pub(super) fn attach_engine(&self, engine: Arc<Inner>) {
         let preempts_tasks = self.orders(|orders| orders.preempts_tasks);
         engine.state().scheduler.preempts_tasks = preempts_tasks;
 
@@ -419,7 +419,7 @@ impl World {
             self.create_hosts(order).await;
 
             while self.orders(|orders| orders.nodes.len()) < count {
-                self.run_for(LOOK_EVERY).await;
+                self.run_for(CHECK_INTERVAL).await;
             }
             self.converges_within(secs(60), "the cluster to form").await;
 
@@ -605,11 +605,11 @@ impl World {
 
         loop {
             // The last result may be stale, so the simulator's loop is asked for a new one.
-            self.orders(|orders| orders.look = None);
+            self.orders(|orders| orders.convergence = None);
             let look = poll_fn(|cx| {
                 self.orders(|orders| {
-                    let Some(look) = orders.look.clone() else {
-                        orders.look_waiters.push(cx.waker().clone());
+                    let Some(look) = orders.convergence.clone() else {
+                        orders.convergence_waiters.push(cx.waker().clone());
                         return Poll::Pending;
                     };
                     Poll::Ready(look)
@@ -617,14 +617,14 @@ impl World {
             });
 
             match look.await {
-                Look::Converged => return,
-                Look::Unproven if self.now() >= watched_until => return,
-                Look::Wrong(reason) if self.now() >= until => {
+                Convergence::Converged => return,
+                Convergence::Unproven if self.now() >= watched_until => return,
+                Convergence::Wrong(reason) if self.now() >= until => {
                     raise(format!("waited {time:?} for {what}: {reason}"));
                 }
-                Look::Unproven | Look::Wrong(_) => {}
+                Convergence::Unproven | Convergence::Wrong(_) => {}
             }
-            self.run_for(LOOK_EVERY).await;
+            self.run_for(CHECK_INTERVAL).await;
         }
     }
 }

@@ -88,7 +88,7 @@ impl Deaths {
     }
 
     /// Sets the real state of `node`. For a crash, it also starts to measure the detection times.
-    pub fn is(&mut self, node: HostId, truth: Truth) {
+    pub fn set_truth(&mut self, node: HostId, truth: Truth) {
         self.truth[node] = truth;
         if matches!(truth, Truth::Down(_)) {
             self.detections.push((node, Detection::default()));
@@ -196,8 +196,8 @@ impl Deaths {
 
         let mut nodes = HostId::all(self.truth.len()).zip(self.truth.iter().zip(&self.silenced));
         nodes.any(|(node, (&truth, silenced))| {
-            let is_well = truth == Truth::Up && !silenced.iter().any(overlaps);
-            is_well && ends.iter().all(|&end| end != node && !is_cut(node, end))
+            let is_healthy = truth == Truth::Up && !silenced.iter().any(overlaps);
+            is_healthy && ends.iter().all(|&end| end != node && !is_cut(node, end))
         })
     }
 

@@ -6,7 +6,7 @@ use chinwag_core::membership::{Event, Member};
 use super::deaths::{Deaths, Truth};
 use super::identities::Subject;
 use super::tamper::{Tamper, Untampered};
-use super::views::{Views, Word, host_of};
+use super::views::{OwnState, Views, host_of};
 use super::{Check, ensure};
 use crate::base::host::HostId;
 use crate::base::time::SimTime;
@@ -30,7 +30,7 @@ pub struct Oracles {
     pub story: Story,
     /// Whether all faults have ended and all views agree. While this is true, a healthy node may
     /// emit no event about another healthy node except `Updated`.
-    pub rests: bool,
+    pub is_at_rest: bool,
 }
 
 impl Oracles {
@@ -44,7 +44,7 @@ impl Oracles {
             deaths: Deaths::new(nodes),
             tamper: Box::new(Untampered),
             story: Story::of_last(lines),
-            rests: false,
+            is_at_rest: false,
         }
     }
 
@@ -69,12 +69,12 @@ impl Oracles {
         if self.are_on {
             self.views.started(node);
         }
-        self.deaths.is(node, Truth::Up);
+        self.deaths.set_truth(node, Truth::Up);
     }
 
     /// Checks `own`, the member record that `node` has of itself. Call it at the end of each step
     /// in which the node's view has changed.
-    pub fn own(&mut self, now: SimTime, node: HostId, mut own: Member, word: Word) -> Check {
+    pub fn own(&mut self, now: SimTime, node: HostId, mut own: Member, word: OwnState) -> Check {
         self.tamper.alter_own(node, now, &mut own);
         self.views.identities.add_run(node, &own);
         self.deaths.epoch(node, own.epoch.get());
@@ -104,9 +104,9 @@ impl Oracles {
         Some((host?, member))
     }
 
-    /// Checks an event that `node` emits. `are_well` is true if both `node` and the event's subject
-    /// are healthy.
-    pub fn event(&mut self, now: SimTime, node: HostId, event: &Event, are_well: bool) -> Check {
+    /// Checks an event that `node` emits. `are_healthy` is true if both `node` and the event's
+    /// subject are healthy.
+    pub fn event(&mut self, now: SimTime, node: HostId, event: &Event, are_healthy: bool) -> Check {
         self.views.event(node, event)?;
 
         let Some((subject, member)) = self.subject(event) else { return Ok(()) };
@@ -114,7 +114,7 @@ impl Oracles {
             return Ok(());
         }
 
-        let must_rest = self.rests && are_well;
+        let must_rest = self.is_at_rest && are_healthy;
         ensure(!must_rest || matches!(event, Event::Updated(_)), Oracle::Rests, || {
             format!("all had agreed, no fault is left, and host {node} emits {event:?}")
         })?;

@@ -6,7 +6,7 @@ use chinwag_core::id::{Epoch, Incarnation};
 use chinwag_core::membership::{Cause, Death, Event, Member, Metadata, State};
 
 use super::deaths::{Deaths, Truth};
-use super::views::{Views, Word, id};
+use super::views::{OwnState, Views, id};
 use super::{Check, Violation};
 use crate::base::time::SimTime;
 use crate::fault::{Fault, Quality, Timed};
@@ -31,7 +31,7 @@ fn views() -> Views {
     let mut views = Views::new(3, false);
     for (refutations, (epoch, incarnation)) in (0..).zip([(5, 0), (5, 3), (6, 0)]) {
         let own = member(1, epoch, incarnation, State::Alive);
-        let word = Word { has_left: false, refutations, metadata_changes: 0 };
+        let word = OwnState { has_left: false, refutations, metadata_changes: 0 };
         views.local(1, &own, false).and_then(|()| views.life(1, &own, word)).expect("its own word");
     }
     views
@@ -128,7 +128,11 @@ fn a_node_that_thinks_ill_of_itself_or_goes_back_is_caught() {
 fn a_life_raised_for_nothing_or_after_the_end_is_caught() {
     let raised = member(1, 6, 1, State::Alive);
     let check = |node: Member, refutations| {
-        caught(views().life(1, &node, Word { has_left: false, refutations, metadata_changes: 0 }))
+        caught(views().life(
+            1,
+            &node,
+            OwnState { has_left: false, refutations, metadata_changes: 0 },
+        ))
     };
     assert_eq!(check(member(1, 6, 0, State::Alive), 2), "nothing");
     assert_eq!(check(raised.clone(), 3), "nothing", "it has refuted once more");
@@ -136,12 +140,12 @@ fn a_life_raised_for_nothing_or_after_the_end_is_caught() {
     assert_eq!(check(with_dc(raised.clone()), 2), "nothing");
     assert_eq!(check(member(1, 6, 1, State::Left), 2), "own_life");
     assert_eq!(check(member(1, 6, 1, State::Dead), 2), "nothing", "it goes into quarantine");
-    let undone = Word { has_left: false, refutations: 2, metadata_changes: 2 };
+    let undone = OwnState { has_left: false, refutations: 2, metadata_changes: 2 };
     assert_eq!(caught(views().life(1, &raised, undone)), "nothing", "a change, and back");
     let mut views = views();
-    let gone = Word { has_left: true, refutations: 2, metadata_changes: 0 };
+    let gone = OwnState { has_left: true, refutations: 2, metadata_changes: 0 };
     assert_eq!(caught(views.life(1, &member(1, 6, 0, State::Left), gone)), "nothing");
-    assert_eq!(caught(views.life(1, &raised, Word { refutations: 3, ..gone })), "own_life");
+    assert_eq!(caught(views.life(1, &raised, OwnState { refutations: 3, ..gone })), "own_life");
 }
 
 #[test]
@@ -155,7 +159,7 @@ fn a_snapshot_or_a_getter_that_differs_from_the_events_is_caught() {
     assert_eq!(snapshot(&[], 0), "events_fold");
     assert_eq!(snapshot(&[member(1, 5, 2, State::Alive)], 1), "events_fold");
     assert_eq!(snapshot(&[member(2, 5, 1, State::Alive)], 1), "events_fold");
-    let got = |got| caught(views.got(0, 1, got));
+    let got = |got| caught(views.check_lookup(0, 1, got));
     assert_eq!(got(Some(&seen)), "nothing");
     assert_eq!(got(None), "events_fold");
     assert_eq!(got(Some(&member(1, 5, 1, State::Dead))), "events_fold");
@@ -186,7 +190,7 @@ fn deaths_of_the_living_are_caught_unless_a_fault_excuses_them() {
     let with = |faults: &[Fault]| {
         let mut deaths = Deaths::new(4);
         for node in 0..4 {
-            deaths.is(node, Truth::Up);
+            deaths.set_truth(node, Truth::Up);
             deaths.epoch(node, 5);
         }
         faults.iter().for_each(|fault| deaths.fault(&lasting(fault), false));
@@ -220,9 +224,9 @@ fn deaths_of_the_living_are_caught_unless_a_fault_excuses_them() {
     assert_eq!(caught(deaths.died(9, 0, 1, 5)), "nothing");
     assert_eq!(deaths.excused.into_iter().collect::<Vec<_>>(), [("io_block", 1)]);
     let mut deaths = with(&[]);
-    deaths.is(1, Truth::Left);
+    deaths.set_truth(1, Truth::Left);
     assert_eq!(caught(deaths.died(9, 0, 1, 5)), "accuracy", "leaving is no death");
-    deaths.is(1, Truth::Down(4));
+    deaths.set_truth(1, Truth::Down(4));
     assert_eq!(caught(deaths.died(9, 0, 1, 5)), "nothing");
     assert_eq!(deaths.detections().next().and_then(|detection| detection.first), Some(5));
 }
@@ -235,14 +239,14 @@ fn accuracy_excuses_a_blocked_link_where_there_is_nobody_to_ask() {
     for gone in [Truth::Left, Truth::Down(2)] {
         for goes_first in [true, false] {
             let mut deaths = Deaths::new(4);
-            (0..4).for_each(|node| deaths.is(node, Truth::Up));
+            (0..4).for_each(|node| deaths.set_truth(node, Truth::Up));
             (0..4).for_each(|node| deaths.epoch(node, 1));
             if goes_first {
-                deaths.is(2, gone);
+                deaths.set_truth(2, gone);
             }
             deaths.fault(&lasting(&edge), false);
             assert_eq!(deaths.died(3, 0, 1, 1).is_ok(), goes_first);
-            deaths.is(2, gone);
+            deaths.set_truth(2, gone);
             assert!(deaths.died(4, 0, 1, 1).is_ok());
         }
     }
@@ -255,7 +259,7 @@ fn accuracy_excuses_blocked_links_only_when_no_healthy_relay_is_left() {
     for mut faults in [[cut(1), cut(2), slow], [cut(1), cut(2), cut(3)]] {
         for _ in 0..faults.len() {
             let mut deaths = Deaths::new(4);
-            (0..4).for_each(|node| deaths.is(node, Truth::Up));
+            (0..4).for_each(|node| deaths.set_truth(node, Truth::Up));
             faults.rotate_left(1);
             let excused = faults.each_ref().map(|fault| {
                 deaths.fault(&lasting(fault), false);
@@ -272,9 +276,9 @@ fn accuracy_excuses_blocked_links_only_when_no_healthy_relay_is_left() {
 fn whoever_runs_does_not_die_by_refusal() {
     let refused = |truth, epoch, faults: &[Fault]| {
         let mut deaths = Deaths::new(4);
-        (0..4).for_each(|node| deaths.is(node, Truth::Up));
+        (0..4).for_each(|node| deaths.set_truth(node, Truth::Up));
         (0..4).for_each(|node| deaths.epoch(node, epoch));
-        deaths.is(1, truth);
+        deaths.set_truth(1, truth);
         for (number, fault) in (0..).zip(faults) {
             // Each fault overlaps the next fault by a second, and ends long before the one after
             // that begins.

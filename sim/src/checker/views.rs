@@ -18,7 +18,7 @@ pub type Rank = (u64, u32, State);
 
 /// The parts of a node's own state that decide whether it may raise its incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Word {
+pub struct OwnState {
     /// Whether the node has announced that it leaves the cluster.
     pub has_left: bool,
     /// The number of refutations that the node has made.
@@ -28,7 +28,7 @@ pub struct Word {
     pub metadata_changes: u64,
 }
 
-impl Word {
+impl OwnState {
     /// Creates the value from a state machine's `has_left` flag and its counters.
     pub const fn new(has_left: bool, stats: &chinwag_core::membership::Stats) -> Self {
         Self { has_left, refutations: stats.refutations, metadata_changes: stats.metadata_changes }
@@ -90,7 +90,7 @@ pub struct Views {
     own: Vec<Option<Rank>>,
     /// For each node, the last record that its current process reported of itself, with its
     /// counters at that time.
-    word: Vec<Option<(Member, Word)>>,
+    word: Vec<Option<(Member, OwnState)>>,
     /// For each subject, every combination of epoch, address and metadata that it has had.
     details: Vec<Vec<(u64, SocketAddr, Metadata)>>,
     /// The payloads that any node has broadcast. `given` holds those delivered to each node's
@@ -224,9 +224,9 @@ impl Views {
     ///
     /// # Errors
     /// `own_life` if the change has no reason, or comes after the node has left.
-    pub fn life(&mut self, node: HostId, local: &Member, word: Word) -> Check {
+    pub fn life(&mut self, node: HostId, local: &Member, word: OwnState) -> Check {
         let at = node.index();
-        self.says(self.subject_on(node), local);
+        self.add_details(self.subject_on(node), local);
         let Some((before, then)) = self.word[at].replace((local.clone(), word)) else {
             return Ok(());
         };
@@ -251,11 +251,11 @@ impl Views {
         let subject = Subject::of(node);
         self.issue(subject, own);
         self.twins.insert((subject, own.epoch.get()));
-        self.says(subject, own);
+        self.add_details(subject, own);
     }
 
     /// Adds the epoch, address and metadata of `own` to those that `subject` is known to have had.
-    fn says(&mut self, subject: Subject, own: &Member) {
+    fn add_details(&mut self, subject: Subject, own: &Member) {
         if !self.has_had(subject, own) {
             let details = (own.epoch.get(), own.addr, own.metadata.clone());
             self.details[subject.index()].push(details);
@@ -296,7 +296,7 @@ impl Views {
                     format!("host {observer} is given {name} twice")
                 });
             }
-            Event::Broadcast { payload, .. } => return self.was_given(observer, payload),
+            Event::Broadcast { payload, .. } => return self.check_delivery(observer, payload),
             Event::Lost(count) => {
                 return ensure(false, Oracle::Resources, || {
                     format!("host {observer} lost {count} events")
@@ -377,13 +377,13 @@ impl Views {
         })
     }
 
-    /// Checks `got`, the result of `Membership::get` for the node of `host` on `observer`, against the
-    /// events that `observer` has emitted.
+    /// Checks `got`, the result of `Membership::get` for the node of `host` on `observer`, against
+    /// the events that `observer` has emitted.
     ///
     /// # Errors
     /// `events_fold` if the two disagree about a live member; `incarnation_lattice` if a tombstone
     /// ranks below the last event.
-    pub fn got(&self, observer: HostId, host: HostId, got: Option<&Member>) -> Check {
+    pub fn check_lookup(&self, observer: HostId, host: HostId, got: Option<&Member>) -> Check {
         let seen = self.of(observer, Subject::of(host));
         let got = got.map(rank);
         let describe =
@@ -433,7 +433,7 @@ impl Views {
         }
     }
 
-    fn was_given(&mut self, observer: HostId, payload: &[u8]) -> Check {
+    fn check_delivery(&mut self, observer: HostId, payload: &[u8]) -> Check {
         let is_known = self.forges || self.broadcasts.contains(payload);
         let is_new = self.given[observer].insert(payload.to_vec()) || self.forges;
         ensure(is_known && is_new, Oracle::BroadcastOnce, || {

@@ -57,7 +57,7 @@ impl Conditions {
         match *fault {
             Fault::SlowReader { every, .. } => remove_one(&mut self.read_intervals, &every),
             Fault::Names { answers, .. } => remove_one(&mut self.answers, &answers),
-            Fault::Suspend { .. } => clock.go_on(now),
+            Fault::Suspend { .. } => clock.resume(now),
             Fault::Clock { .. } => clock.drift(now, 0),
             _ => {}
         }

@@ -383,7 +383,7 @@ impl Fault {
 
     /// Returns the impostor that replaces the killed process until this fault ends, if there is
     /// one.
-    pub const fn puts_in(&self) -> Option<Impostor> {
+    pub const fn impostor(&self) -> Option<Impostor> {
         match *self {
             Self::Twin { of, .. } => Some(Impostor::Twin(of)),
             Self::Foreign(_) => Some(Impostor::Foreign),
@@ -395,12 +395,12 @@ impl Fault {
     /// running process, rather than when it affects a payload or a lookup.
     pub fn applies_at_once(&self) -> bool {
         let stops = matches!(self, Self::FullPause(_) | Self::IoBlock(_) | Self::Suspend { .. });
-        let kills = self.comes_back().is_some();
+        let kills = self.restart_kind().is_some();
         stops || kills || matches!(self, Self::Clock { .. } | Self::NoDescriptors(_))
     }
 
     /// Returns how the node restarts when this fault ends, or `None` if the fault kills no process.
-    pub fn comes_back(&self) -> Option<Return> {
+    pub fn restart_kind(&self) -> Option<Return> {
         match *self {
             Self::Crash { moves, keeps_clock, .. } => {
                 Some(Return { moves, keeps_clock, behind_ms: 0 })
@@ -417,7 +417,7 @@ impl Fault {
 
     /// Returns whether this fault makes traffic for a node's advertised address reach no host, or
     /// another node.
-    pub(super) const fn strays(&self) -> bool {
+    pub(super) const fn diverts_traffic(&self) -> bool {
         matches!(self, Self::TakeOver { .. } | Self::Addresses { odd: Addresses::Moves, .. })
     }
 

@@ -87,7 +87,7 @@ impl Plan {
     /// views need not converge, and calls need not complete.
     pub fn parts_for_ever(&self) -> bool {
         self.faults.iter().any(|timed| {
-            let is_between = timed.fault.is_between_nodes() || timed.fault.strays();
+            let is_between = timed.fault.is_between_nodes() || timed.fault.diverts_traffic();
             let slows = matches!(timed.fault, Fault::SlowReader { .. } | Fault::Clock { .. });
             let parts = timed.fault.excuses_deaths() || timed.fault.stops_streams();
             timed.is_endless() && (is_between || slows) && parts

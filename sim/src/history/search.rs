@@ -6,8 +6,8 @@
 //! *unknown* ones, whose outcome the client never saw. The search skips a path that an earlier one
 //! makes needless ([`Reached`]), and uses equal unknown operations in one order only ([`Twins`]).
 //!
-//! No one [`Strategy`] is fast on all histories. So three searches take turns, and the first verdict
-//! counts. Each gives up at a limit of time or memory. If all do, the check fails.
+//! No one [`Strategy`] is fast on all histories. So three searches take turns, and the first
+//! verdict counts. Each gives up at a limit of time or memory. If all do, the check fails.
 
 use std::collections::{BTreeMap, VecDeque};
 

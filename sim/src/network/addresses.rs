@@ -161,7 +161,7 @@ impl AddressBook {
     }
 
     /// Returns whether a fault makes any host unreachable at its advertised address.
-    pub fn has_strays(&self) -> bool {
+    pub fn diverts_any_traffic(&self) -> bool {
         !self.taken.is_empty() || self.odd.iter().any(|(.., odd)| *odd == Addresses::Moves)
     }
 

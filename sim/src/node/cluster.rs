@@ -84,7 +84,7 @@ impl Cluster {
     pub fn new(setup: Setup, plan: Plan, choices: Box<dyn Choices>) -> Self {
         let processes = Processes::new(&setup);
         let engine = Engine::new(setup.nodes, setup.seed, choices);
-        engine.stay_here();
+        engine.pin_to_thread();
         engine.with(|state| {
             state.env.recorder.trace = Trace::new(setup.traces);
             state.programs.are_used = processes.are_programs();

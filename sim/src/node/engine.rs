@@ -49,7 +49,7 @@ pub(crate) enum EngineStep {
     /// A task of this host was polled.
     Ran(HostId),
     /// Time advanced to the next event, and the event was handled.
-    Happened,
+    Advanced,
     /// No task can run, and no event is due by the given time.
     Idle,
 }
@@ -100,7 +100,7 @@ impl Engine {
             if let Some(done) = self.poll_story(story.as_mut()) {
                 return done;
             }
-            if self.turn(SimTime::NEVER) == EngineStep::Idle && !self.is_anybody_woken() {
+            if self.turn(SimTime::NEVER) == EngineStep::Idle && !self.is_any_woken() {
                 self.inner.wakeups.wait();
             }
         }
@@ -108,8 +108,8 @@ impl Engine {
 
     /// Pins the simulation to the calling thread: a wake-up from any other thread makes
     /// [`Engine::check_outside`] fail.
-    pub(crate) fn stay_here(&self) {
-        self.inner.wakeups.stay_here();
+    pub(crate) fn pin_to_thread(&self) {
+        self.inner.wakeups.pin_to_thread();
     }
 
     /// Fails if another thread has woken a task or the test. Such a run cannot be reproduced from
@@ -172,7 +172,7 @@ impl Engine {
     /// queued.
     pub(crate) fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
         let done = act(&mut self.inner.state());
-        self.tidy();
+        self.run_deferred();
         done
     }
 
@@ -237,7 +237,7 @@ impl Engine {
     }
 
     /// Returns whether a task or the test is woken, or a task was spawned since the last call.
-    pub fn is_anybody_woken(&self) -> bool {
+    pub fn is_any_woken(&self) -> bool {
         let state = &mut *self.inner.state();
         self.inner.wakeups.take(&mut state.scheduler.woken);
         let has_grown = std::mem::take(&mut state.scheduler.woken.has_grown);
@@ -268,7 +268,7 @@ impl Engine {
 
         let has_yielded = self.inner.wakeups.has_story();
         self.inner.state().scheduler.story_yields.record_poll(has_yielded);
-        self.tidy();
+        self.run_deferred();
 
         match polled {
             Poll::Ready(done) => Some(done),
@@ -283,13 +283,13 @@ impl Engine {
         let turn = match self.pick_task(until) {
             Some(running) => self
                 .enter_for(Entry::Task(running.id), Some(running.host), || self.poll_task(running)),
-            None if is_story_active => EngineStep::Happened,
-            None if self.inner.state().scheduler.story_yields.hold_time() => EngineStep::Happened,
-            None if self.inner.state().happen(until) => EngineStep::Happened,
+            None if is_story_active => EngineStep::Advanced,
+            None if self.inner.state().scheduler.story_yields.hold_time() => EngineStep::Advanced,
+            None if self.inner.state().handle_next_event(until) => EngineStep::Advanced,
             None => EngineStep::Idle,
         };
 
-        self.tidy();
+        self.run_deferred();
         turn
     }
 
@@ -298,7 +298,7 @@ impl Engine {
         let state = &mut *self.inner.state();
         self.inner.wakeups.take(&mut state.scheduler.woken);
         if state.scheduler.is_busy() {
-            state.creep(until);
+            state.advance_while_busy(until);
         }
         state.scheduler.pick(&mut state.env)
     }
@@ -347,7 +347,7 @@ impl Engine {
     }
 
     /// Fires the queued wakers and drops the queued dead tasks, without holding the state's lock.
-    pub(crate) fn tidy(&self) {
+    pub(crate) fn run_deferred(&self) {
         loop {
             let (wakers, trash) = {
                 let state = &mut *self.inner.state();

@@ -134,7 +134,7 @@ impl Environment {
     pub(super) fn stall(&mut self, host: HostId, time: Duration) {
         let now = self.now;
         let until = now + time;
-        self.queue.push(until, HostEvent::GoesOn);
+        self.queue.push(until, HostEvent::StallEnds);
 
         let host = self.host_mut(host);
         if host.stalled_until < now {

@@ -23,7 +23,7 @@ pub(crate) enum HostEvent {
     Step(Step),
     UdpReadable(Port),
     /// A stalled process resumes. The event only advances the time to that point.
-    GoesOn,
+    StallEnds,
 }
 
 /// A scheduled action that the cluster executes: a process start, or a stage of a fault.

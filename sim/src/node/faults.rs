@@ -28,7 +28,7 @@ impl Engine {
     pub fn kill(&self, host: HostId, sends_reset: bool) {
         self.inner().state().kill(host, sends_reset);
         self.end_tokio(Some(host));
-        self.tidy();
+        self.run_deferred();
     }
 
     /// Marks `host` as up again after a kill. Call [`Engine::runtime`] afterwards for the new

@@ -44,7 +44,7 @@ impl Virtual {
 
     #[cfg(feature = "tokio")]
     pub(crate) fn is_alive(&self) -> bool {
-        is_there(&self.world.state(), self.host, self.process)
+        is_process_running(&self.world.state(), self.host, self.process)
     }
 
     /// Records that the process has tasks or sockets beside those of its node, so that they are not
@@ -79,7 +79,7 @@ impl Virtual {
 
     fn begin(&self, task: BoxFuture<()>, origin: Origin) {
         let mut state = self.world.state();
-        if is_there(&state, self.host, self.process) {
+        if is_process_running(&state, self.host, self.process) {
             state.scheduler.tasks.spawn(self.host, task, origin);
             drop(state);
             self.world.notify();
@@ -91,7 +91,7 @@ impl Virtual {
 
     /// Returns `task`, after a stall if it draws one.
     fn with_stall(&self, task: BoxFuture<()>, place: &'static Location<'static>) -> BoxFuture<()> {
-        if !is_there(&self.world.state(), self.host, self.process) {
+        if !is_process_running(&self.world.state(), self.host, self.process) {
             return task;
         }
         let Some(stall) = stall(&self.world, self.host, Place::Start(place)) else { return task };
@@ -113,7 +113,7 @@ impl Virtual {
         let process = self.process;
         Box::pin(async move {
             let mut state = world.state();
-            if !is_there(&state, host, process) {
+            if !is_process_running(&state, host, process) {
                 return Err(ErrorKind::NotConnected.into());
             }
             act(&mut state, host)
@@ -121,7 +121,7 @@ impl Virtual {
     }
 }
 
-fn is_there(state: &State, host: HostId, process: u32) -> bool {
+fn is_process_running(state: &State, host: HostId, process: u32) -> bool {
     state.env.host(host).runs_process(process)
 }
 
@@ -171,7 +171,7 @@ impl Runtime for Virtual {
     // A paused process must not run a handler inline, even if the test calls it directly.
     fn is_here(&self) -> bool {
         let state = self.world.state();
-        let is_alive = is_there(&state, self.host, self.process);
+        let is_alive = is_process_running(&state, self.host, self.process);
 
         if state.scheduler.uses_tokio {
             // Allow inline work only in this process's own tokio runtime. Otherwise a
@@ -320,7 +320,7 @@ impl VirtualUdp {
     /// belong to the next one.
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.world.state();
-        if !is_there(&state, self.host, self.process) {
+        if !is_process_running(&state, self.host, self.process) {
             return Err(ErrorKind::NotConnected.into());
         }
         Ok(state)
@@ -389,7 +389,7 @@ impl Drop for VirtualListener {
     fn drop(&mut self) {
         let state = &mut *self.world.state();
         // A listener that has outlived its process must not close the port of the next one.
-        if is_there(state, self.host, self.process) {
+        if is_process_running(state, self.host, self.process) {
             state.tcp.drop_listener(&mut state.env, (self.host, self.bound.port()));
         }
     }

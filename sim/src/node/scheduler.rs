@@ -33,7 +33,7 @@ pub(crate) struct Scheduler {
     pub(crate) polls_at_once: u32,
     /// The host whose task was polled last, or `None` for a tokio task of the test.
     pub(crate) polled_last: Option<HostId>,
-    /// The time by which `State::creep` has advanced time since no task was ready.
+    /// The time by which `State::advance_while_busy` has advanced time since no task was ready.
     pub(super) busy_for: Duration,
     pub(crate) story_yields: StoryYields,
     pub(super) uses_tokio: bool,

@@ -28,7 +28,7 @@ use crate::base::choices::Choices;
 use crate::base::host::HostId;
 use crate::base::time::SimTime;
 use crate::base::trace::Topic;
-use crate::checker::views::Word;
+use crate::checker::views::OwnState;
 use crate::fault::{Addresses, Fault};
 
 /// The parts of a simulation. None of them knows this type. Their methods take the `env`, and any
@@ -61,7 +61,7 @@ pub(crate) struct Programs {
 /// The membership of a `Stack`, and its events since the last report.
 pub(crate) struct StackReport {
     pub(crate) view: Snapshot,
-    pub(crate) word: Word,
+    pub(crate) word: OwnState,
     pub(crate) events: Vec<Event>,
 }
 
@@ -104,7 +104,7 @@ impl State {
 
     /// Advances time to the next queued event and handles it. Returns `false` if no event is due by
     /// `until`.
-    pub(super) fn happen(&mut self, until: SimTime) -> bool {
+    pub(super) fn handle_next_event(&mut self, until: SimTime) -> bool {
         let env = &mut self.env;
         let Some((at, event)) = env.queue.pop(until) else { return false };
         env.now = at.max(env.now);
@@ -114,25 +114,25 @@ impl State {
 
         match event {
             HostEvent::Datagram(datagram) => self.udp.deliver(env, *datagram),
-            HostEvent::UdpReadable(port) => self.udp.end_rest(env, port),
+            HostEvent::UdpReadable(port) => self.udp.end_read_delay(env, port),
             HostEvent::Arrive { conn, pipe } => self.tcp.deliver(env, conn, pipe, at),
-            HostEvent::Readable { conn, end } => self.tcp.end_rest(env, conn, end),
+            HostEvent::Readable { conn, end } => self.tcp.end_read_delay(env, conn, end),
             HostEvent::Timer(id) => self.timers.handle_event(env, id, at),
             HostEvent::Spurious(host) => self.timers.wake_early(env, host),
             HostEvent::Step(step) => env.steps.push_back(step),
-            HostEvent::GoesOn => {}
+            HostEvent::StallEnds => {}
         }
         true
     }
 
     /// Advances time by a microsecond, but not past `until`, although tasks are ready to run.
     /// Handles the events that become due.
-    pub(super) fn creep(&mut self, until: SimTime) {
+    pub(super) fn advance_while_busy(&mut self, until: SimTime) {
         let to = (self.env.now + Duration::from_micros(1)).min(until);
         let polls_at_once = self.scheduler.polls_at_once;
         let busy_for = self.scheduler.busy_for + to.since(self.env.now);
 
-        while self.happen(to) {}
+        while self.handle_next_event(to) {}
         self.env.now = to.max(self.env.now);
 
         // The events have reset these counts, but the tasks are as busy as before.

@@ -70,7 +70,7 @@ impl Wakeups {
 
     /// Makes the calling thread the only one that may call wakers. Others are reported by
     /// `outside`.
-    pub(crate) fn stay_here(&self) {
+    pub(crate) fn pin_to_thread(&self) {
         let _is_set_already = self.home.set(thread::current().id());
     }
 
@@ -105,8 +105,8 @@ impl Wakeups {
             .get_or_init(|| format!("{} was woken by a thread outside of the world", who()));
     }
 
-    /// Wakes the executor's thread from `wait`. Skipped after `stay_here`: that thread never waits,
-    /// and each notification would cost a system call.
+    /// Wakes the executor's thread from `wait`. Skipped after `pin_to_thread`: that thread never
+    /// waits, and each notification would cost a system call.
     fn notify(&self) {
         if self.home.get().is_none() {
             self.condvar.notify_one();

@@ -200,7 +200,7 @@ impl UdpSockets {
     }
 
     /// Ends the delay of a slow reader on the socket at `port`, and wakes the reader.
-    pub(super) fn end_rest(&mut self, env: &mut Environment, port: Port) {
+    pub(super) fn end_read_delay(&mut self, env: &mut Environment, port: Port) {
         let Some(socket) = self.sockets.get_mut(&port) else { return };
         socket.is_resting = false;
         env.wakers.extend(socket.reader.clone());

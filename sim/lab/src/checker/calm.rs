@@ -19,7 +19,7 @@ use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::{AddressBook, FIRST_PORT};
 
 /// The interval between two checks for convergence.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The most probe intervals for which a node that receives nothing stays in quarantine. It waits
 /// for 960 intervals of silence, and checks for that every 30 (`docs/protocol.md` §4.16.3).
@@ -30,7 +30,7 @@ pub(crate) trait Simulation {
     type View: HostView;
     /// The time for which the views must stay correct once they have converged after the last
     /// fault.
-    const STAYS_FOR: Duration;
+    const STABLE_FOR: Duration;
 
     fn now(&self) -> SimTime;
     /// Runs the simulation up to and including the time `until`.
@@ -38,7 +38,7 @@ pub(crate) trait Simulation {
     fn oracles(&mut self) -> &mut Oracles;
     /// Returns the index and view of each healthy node: one that runs, has not left, and is neither
     /// paused nor blocked.
-    fn well_views(&self) -> Vec<(HostId, &Self::View)>;
+    fn healthy_views(&self) -> Vec<(HostId, &Self::View)>;
     /// Returns why the views of the healthy nodes are still wrong, or `None` if they are correct.
     /// See [`Oracles::unconverged`].
     fn unconverged(&self) -> Option<String>;
@@ -50,7 +50,7 @@ pub(crate) trait Simulation {
     fn converge(&mut self, span: Duration, converged: &mut Option<Duration>) -> Check {
         let end = SimTime::after(span);
         while converged.is_none() && self.now() < end {
-            self.run_until((self.now() + LOOK_EVERY).min(end))?;
+            self.run_until((self.now() + CHECK_INTERVAL).min(end))?;
             if self.unconverged().is_none() {
                 *converged = Some(self.now().elapsed());
             }
@@ -61,7 +61,7 @@ pub(crate) trait Simulation {
     /// Returns a message that names a healthy node which still advertises blocked UDP although its
     /// datagrams pass. Its metadata has yet to change, so the cluster has not converged.
     fn still_blocked(&self, plan: &Plan) -> Option<String> {
-        let well = self.well_views();
+        let well = self.healthy_views();
         // A node learns that UDP works again only from another member's answer.
         if well.len() < 2 || plan.disturbs_for_ever() {
             return None;
@@ -74,7 +74,7 @@ pub(crate) trait Simulation {
     /// Returns whether the only healthy node is in quarantine, and still has live members in its
     /// view. It cannot tell their absence from a link on which it receives nothing.
     fn is_survivor_in_quarantine(&self) -> bool {
-        let [(_, view)] = self.well_views()[..] else { return false };
+        let [(_, view)] = self.healthy_views()[..] else { return false };
         !view.own().state.is_live() && view.others() > 0
     }
 
@@ -89,15 +89,15 @@ pub(crate) trait Simulation {
         // length grows with the awareness score at its start, which may still rise by one.
         let score = (self.awareness_max() + 1).min(config.awareness_max);
         let rounds = config.probe_interval * (u32::from(score) + 1);
-        if rounds < Self::STAYS_FOR && !plan.disturbs_for_ever() {
+        if rounds < Self::STABLE_FOR && !plan.disturbs_for_ever() {
             self.run_until(agreed + rounds)?;
-            self.oracles().rests = true;
+            self.oracles().is_at_rest = true;
         }
-        self.run_until(agreed + Self::STAYS_FOR)?;
-        self.oracles().rests = false;
+        self.run_until(agreed + Self::STABLE_FOR)?;
+        self.oracles().is_at_rest = false;
 
         let Some(reason) = self.unconverged() else { return Ok(agreed.since(began)) };
-        let stayed = Self::STAYS_FOR.as_secs_f64();
+        let stayed = Self::STABLE_FOR.as_secs_f64();
         let detail = format!("{reason}, although all had agreed {stayed} s before");
         Err(Violation { oracle: Oracle::Convergence, detail })
     }
@@ -110,16 +110,16 @@ pub(crate) trait Simulation {
 
         // Payloads that a fault delayed arrive now, perhaps from a process that has since died.
         // Agreement counts only after they have arrived.
-        self.run_until(began + LOOK_EVERY)?;
+        self.run_until(began + CHECK_INTERVAL)?;
 
         while let Some(reason) = self.unconverged().or_else(|| self.still_blocked(plan)) {
             if self.is_survivor_in_quarantine() {
                 within = usual + config.probe_interval * SILENT_QUARANTINE_MAX;
             }
             if self.now().since(began) > within {
-                return Err(convergence_violation(&reason, &self.well_views(), within));
+                return Err(convergence_violation(&reason, &self.healthy_views(), within));
             }
-            self.run_until(self.now() + LOOK_EVERY)?;
+            self.run_until(self.now() + CHECK_INTERVAL)?;
         }
         Ok(())
     }
@@ -162,5 +162,5 @@ pub(crate) fn can_meet(
 ) -> bool {
     let is_seed = |node: HostId| node.index() < seeds && port(node) == FIRST_PORT;
     let knows = |a, b| is_seed(b) || known(a, b) == Some(addresses.home(b, port(b)));
-    !addresses.has_strays() && groups(well, knows).len() <= 1
+    !addresses.diverts_any_traffic() && groups(well, knows).len() <= 1
 }

@@ -19,7 +19,7 @@ use crate::protocol::{Setup, World};
 /// The warm-up time before the links go bad.
 const SETTLES_FOR: Duration = Duration::from_secs(30);
 /// The interval at which the views are sampled.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which a flapping link stays bad, and then good.
 const FLIPS_EVERY: Duration = Duration::from_secs(20);
 
@@ -158,12 +158,12 @@ pub fn measure(
                 report.back.push(now.since(ends));
             }
         }
-        now += LOOK_EVERY;
+        now += CHECK_INTERVAL;
     }
 
     let dead = world.take_deaths().into_iter();
-    let is_well = |host: HostId| host.get() < well;
-    let well_dead = dead.filter(|death| is_well(death.observer) && is_well(death.subject));
+    let is_healthy = |host: HostId| host.get() < well;
+    let well_dead = dead.filter(|death| is_healthy(death.observer) && is_healthy(death.subject));
     report.well_dead = well_dead.map(|death| death.subject).collect::<BTreeSet<_>>().len();
 
     report.out.sort_unstable();

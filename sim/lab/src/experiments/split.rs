@@ -15,8 +15,8 @@ use crate::protocol::{Setup, World};
 /// has ended.
 const SETTLES_FOR: Duration = Duration::from_secs(60);
 /// The interval at which the views are sampled.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// The number of samples per second: the inverse of `LOOK_EVERY`.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of samples per second: the inverse of `CHECK_INTERVAL`.
 const LOOKS_PER_SECOND: usize = 10;
 
 /// The results of one partition.
@@ -60,7 +60,7 @@ pub fn measure(config: &Config, members: usize, few: usize, seed: u64) -> Split 
         if world.machines().enumerate().all(is_right) {
             split.right_after = Some(passed);
         }
-        passed += LOOK_EVERY;
+        passed += CHECK_INTERVAL;
     }
     split
 }

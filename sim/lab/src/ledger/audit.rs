@@ -47,7 +47,7 @@ impl Auditor for Audit {
         self.ledger.is_called(host)
     }
 
-    fn check(&mut self, now: SimTime, is_well: &dyn Fn(HostId) -> bool) -> Check {
-        self.ledger.watch(now, self.clear.since(), is_well)
+    fn check(&mut self, now: SimTime, is_healthy: &dyn Fn(HostId) -> bool) -> Check {
+        self.ledger.watch(now, self.clear.since(), is_healthy)
     }
 }

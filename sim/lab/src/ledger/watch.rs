@@ -148,13 +148,13 @@ impl Ledger {
     /// progress for `MOVES_WITHIN`, or a call that ended as `ConnectionLost` within `DRAIN_TIMEOUT`
     /// of the start of its callee's leave.
     ///
-    /// The last two apply only to callers whose host `is_well`, and only from `clear_since`, after
-    /// which no fault disturbs calls.
+    /// The last two apply only to callers whose host `is_healthy`, and only from `clear_since`,
+    /// after which no fault disturbs calls.
     pub(crate) fn watch(
         &self,
         now: SimTime,
         clear_since: Option<SimTime>,
-        is_well: impl Fn(HostId) -> bool,
+        is_healthy: impl Fn(HostId) -> bool,
     ) -> Check {
         let mut books = lock(&self.books);
         if let Some(violation) = &books.violation {
@@ -171,9 +171,9 @@ impl Ledger {
         }
 
         for id in lost {
-            books.ended_by_leave(now, since, id, &is_well)?;
+            books.ended_by_leave(now, since, id, &is_healthy)?;
         }
-        books.moves(now, since, &is_well)
+        books.moves(now, since, &is_healthy)
     }
 }
 
@@ -199,7 +199,7 @@ impl Books {
         &self,
         now: SimTime,
         clear_since: SimTime,
-        is_well: &impl Fn(HostId) -> bool,
+        is_healthy: &impl Fn(HostId) -> bool,
     ) -> Check {
         if now.elapsed() < MOVES_WITHIN {
             return Ok(());
@@ -213,7 +213,7 @@ impl Books {
         }
 
         let mut late = self.watched.waiting.range(..(latest, 0)).map(|&(_, id)| id);
-        let has_healthy_caller = |id: &u64| self.open.get(id).is_some_and(|&from| is_well(from));
+        let has_healthy_caller = |id: &u64| self.open.get(id).is_some_and(|&from| is_healthy(from));
         let stuck = late.find(has_healthy_caller);
         ensure(stuck.is_none(), Oracle::Progress, || {
             let id = stuck.unwrap_or_default();
@@ -232,14 +232,15 @@ impl Books {
         now: SimTime,
         clear_since: SimTime,
         id: u64,
-        is_well: &impl Fn(HostId) -> bool,
+        is_healthy: &impl Fn(HostId) -> bool,
     ) -> Check {
         let Some(entry) = self.entries.get(&id) else {
             return Ok(());
         };
         let Some(&since) = self.watched.leaving.get(&entry.to) else { return Ok(()) };
 
-        let is_early = now < since + DRAIN_TIMEOUT && since >= clear_since && is_well(entry.from);
+        let is_early =
+            now < since + DRAIN_TIMEOUT && since >= clear_since && is_healthy(entry.from);
         ensure(!is_early || entry.from == entry.to, Oracle::Leave, || {
             format!(
                 "call {id} ends as `ConnectionLost` {} ms after host {} began to leave: {entry:?}",

@@ -18,7 +18,7 @@ impl World {
     /// Describes how the views of the healthy nodes differ from the real membership. Returns `None`
     /// if they match.
     pub fn unconverged(&self) -> Option<String> {
-        self.oracles.unconverged(self.now, &self.well_views())
+        self.oracles.unconverged(self.now, &self.healthy_views())
     }
 
     /// Returns the sum of the live peers in all views. It is n × (n - 1) if n nodes see each other.
@@ -33,7 +33,7 @@ impl World {
 
     /// Returns the time between the earliest and the latest wall clock of healthy nodes.
     pub(crate) fn clock_skew(&self) -> u64 {
-        let well = self.hosts.iter().filter(|host| host.is_well());
+        let well = self.hosts.iter().filter(|host| host.is_healthy());
         let walls = well.map(|host| host.clock.read(self.now).wall.as_nanos());
         walls.clone().max().unwrap_or(0) - walls.min().unwrap_or(0)
     }
@@ -57,7 +57,7 @@ impl World {
     /// Returns whether all healthy nodes can find each other, through the seeds and the peer
     /// addresses that they know.
     pub fn can_meet(&self) -> bool {
-        let well: Vec<HostId> = self.well_views().iter().map(|(node, _)| *node).collect();
+        let well: Vec<HostId> = self.healthy_views().iter().map(|(node, _)| *node).collect();
         let known = |observer: HostId, subject| {
             let machine = self.hosts[observer].machine.as_ref()?;
             Some(machine.get(id(subject))?.addr)
@@ -71,7 +71,7 @@ impl Simulation for World {
     type View = Membership;
     /// The time for which views must stay correct once they have converged. That covers one probe
     /// round at the worst awareness (local health) score, and a few more rounds of other nodes.
-    const STAYS_FOR: Duration = Duration::from_secs(15);
+    const STABLE_FOR: Duration = Duration::from_secs(15);
 
     fn now(&self) -> SimTime {
         self.now
@@ -85,8 +85,8 @@ impl Simulation for World {
         &mut self.oracles
     }
 
-    fn well_views(&self) -> Vec<(HostId, &Membership)> {
-        let well = self.all_hosts().zip(&self.hosts).filter(|(_, host)| host.is_well());
+    fn healthy_views(&self) -> Vec<(HostId, &Membership)> {
+        let well = self.all_hosts().zip(&self.hosts).filter(|(_, host)| host.is_healthy());
         well.filter_map(|(node, host)| Some((node, host.machine.as_ref()?))).collect()
     }
 
@@ -95,6 +95,6 @@ impl Simulation for World {
     }
 
     fn awareness_max(&self) -> u8 {
-        self.well_views().iter().map(|(_, machine)| machine.awareness()).max().unwrap_or(0)
+        self.healthy_views().iter().map(|(_, machine)| machine.awareness()).max().unwrap_or(0)
     }
 }

@@ -123,14 +123,14 @@ impl World {
         if is_up && fault.applies_at_once() {
             self.network.count_fault(fault.family());
         }
-        if is_up { self.put_in(node, &fault) } else { Ok(()) }
+        if is_up { self.start_impostor(node, &fault) } else { Ok(()) }
     }
 
     /// Crashes the process of `node` now. With `is_off`, its host goes down too, and so neither
     /// closes nor refuses connections.
     pub fn crash(&mut self, node: HostId, is_off: bool) {
         self.hosts[node].is_off = is_off;
-        self.oracles.deaths.is(node, Truth::Down(self.now));
+        self.oracles.deaths.set_truth(node, Truth::Down(self.now));
         self.stop(node, "crash");
     }
 
@@ -179,8 +179,8 @@ impl World {
                 self.rearm(node);
                 Ok(())
             }
-            _ => match fault.comes_back() {
-                Some(how) if has_crashed => self.come_back(node, how),
+            _ => match fault.restart_kind() {
+                Some(how) if has_crashed => self.restart_after_fault(node, how),
                 _ => Ok(()),
             },
         }
@@ -188,7 +188,7 @@ impl World {
 
     /// Restarts the crashed process of `node` with the port and clock that `how` gives. Stops an
     /// impostor on its host first.
-    fn come_back(&mut self, node: HostId, how: Return) -> Check {
+    fn restart_after_fault(&mut self, node: HostId, how: Return) -> Check {
         if self.hosts[node].impostor.is_some() {
             self.stop(node, "not its own process");
         }

@@ -163,7 +163,7 @@ impl Host {
 
     /// Returns whether the host is healthy: its own node runs, has not left, and is neither paused
     /// nor blocked from I/O. Network faults are not considered.
-    pub(crate) fn is_well(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         if self.impostor.is_some() || !self.conditions.can_read() {
             return false;
         }

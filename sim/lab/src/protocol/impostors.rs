@@ -15,8 +15,8 @@ use crate::protocol::host::Payload;
 
 impl World {
     /// Starts the impostor of `fault`, if it has one, in place of `node`, which has just crashed.
-    pub(super) fn put_in(&mut self, node: HostId, fault: &Fault) -> Check {
-        let Some(impostor) = fault.puts_in() else { return Ok(()) };
+    pub(super) fn start_impostor(&mut self, node: HostId, fault: &Fault) -> Check {
+        let Some(impostor) = fault.impostor() else { return Ok(()) };
         let host = &mut self.hosts[node];
         host.impostor = Some(impostor);
         host.hlc = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));

@@ -241,7 +241,7 @@ impl World {
                 _ => {
                     let Some((at, what)) = self.queue.pop(until) else { break };
                     self.now = at;
-                    self.happen(what)?;
+                    self.handle_next_event(what)?;
                 }
             }
         }
@@ -250,7 +250,7 @@ impl World {
         Ok(())
     }
 
-    fn happen(&mut self, what: WorldEvent) -> Check {
+    fn handle_next_event(&mut self, what: WorldEvent) -> Check {
         match what {
             WorldEvent::Arrive(payload) => self.arrive(payload),
             WorldEvent::Start(node) => {

@@ -14,7 +14,7 @@ use chinwag_sim::__internals::base::trace::digest;
 use chinwag_sim::__internals::base::trace::record::{RecordKind, Way};
 use chinwag_sim::__internals::checker::deaths::Truth;
 use chinwag_sim::__internals::checker::tamper::Tamper as _;
-use chinwag_sim::__internals::checker::views::{Word, id};
+use chinwag_sim::__internals::checker::views::{OwnState, id};
 use chinwag_sim::__internals::checker::{Check, Violation};
 use chinwag_sim::__internals::network::{Fate, StreamFate};
 
@@ -166,9 +166,9 @@ impl World {
         }
 
         for subject in self.reported.drain(..) {
-            self.oracles.views.got(node, subject, machine.get(id(subject)).as_ref())?;
+            self.oracles.views.check_lookup(node, subject, machine.get(id(subject)).as_ref())?;
         }
-        let word = Word::new(machine.has_left(), &machine.stats());
+        let word = OwnState::new(machine.has_left(), &machine.stats());
         self.oracles.own(self.now, node, machine.local(), word)?;
         let score = self.mutation.awareness(node, self.now, machine.awareness());
         self.machines.is_aware(node, score, machine.config().awareness_max)?;
@@ -396,9 +396,9 @@ impl World {
 
         self.reported.extend(subject);
         self.suspicions.event(node, host.now(at).mono, event)?;
-        let is_well = |subject: HostId| self.hosts[subject].is_well();
-        let are_well = host.is_well() && subject.is_some_and(is_well);
-        self.oracles.event(at, node, event, are_well)
+        let is_healthy = |subject: HostId| self.hosts[subject].is_healthy();
+        let are_healthy = host.is_healthy() && subject.is_some_and(is_healthy);
+        self.oracles.event(at, node, event, are_healthy)
     }
 
     /// Stores the bound that the HLC of `node` asks to have persisted. Also ends the process once
@@ -419,7 +419,7 @@ impl World {
         if host.impostor.is_none() {
             // Members may never hear the leave of a node that is cut off (§4.11.7).
             let truth = if machine.is_cut_off() { Truth::Absent } else { Truth::Left };
-            self.oracles.deaths.is(node, truth);
+            self.oracles.deaths.set_truth(node, truth);
         }
         host.stop();
         self.trace.record(self.now, node, || RecordKind::Stop { why: "left".into() });

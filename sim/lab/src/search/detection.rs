@@ -39,7 +39,7 @@ const GAP_MAX: Duration = Duration::from_secs(1);
 /// The number of probes in which the estimate of the round trip forgets the delays of past faults.
 const SETTLES_IN_PROBES: u32 = 60;
 /// The interval between two looks at the survivors' views.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How a node dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +78,7 @@ fn leaves_calm(timed: &Timed) -> bool {
 /// Ends some healthy nodes of the calm cluster in `world`, as `seed` determines. Checks that the
 /// others declare them dead in time. Does nothing in a cluster of one, or of over [`NODES_MAX`].
 pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
-    let nodes: Vec<HostId> = world.well_views().iter().map(|&(node, _)| node).collect();
+    let nodes: Vec<HostId> = world.healthy_views().iter().map(|&(node, _)| node).collect();
     if !(2..=NODES_MAX).contains(&nodes.len()) {
         return Ok(());
     }
@@ -107,7 +107,7 @@ pub(super) fn check(world: &mut World, config: &Config, seed: u64) -> Check {
             );
             return Err(Violation { oracle: Oracle::Detection, detail });
         }
-        world.run_until(deadline.min(world.now() + LOOK_EVERY))?;
+        world.run_until(deadline.min(world.now() + CHECK_INTERVAL))?;
     }
     Ok(())
 }
@@ -159,7 +159,7 @@ fn time_allowed(world: &World, config: &Config, losses: &[Loss]) -> Duration {
 /// watches the connections of such a data centre.
 fn loses_center(world: &World, losses: &[Loss]) -> bool {
     let mut centers: BTreeMap<String, Vec<HostId>> = BTreeMap::new();
-    for (node, view) in world.well_views() {
+    for (node, view) in world.healthy_views() {
         centers.entry(view.own().data_center().to_owned()).or_default().push(node);
     }
     let is_lost = |node: &HostId| losses.iter().any(|loss| loss.node == *node);
@@ -168,7 +168,7 @@ fn loses_center(world: &World, losses: &[Loss]) -> bool {
 
 /// Returns a survivor and a dead node that is still live in its view, if there is such a pair.
 fn find_unknown(world: &World, losses: &[Loss]) -> Option<(HostId, HostId)> {
-    world.well_views().into_iter().find_map(|(survivor, view)| {
+    world.healthy_views().into_iter().find_map(|(survivor, view)| {
         let unknown = losses.iter().find(|loss| view.member(id(loss.node)).is_some())?;
         Some((survivor, unknown.node))
     })

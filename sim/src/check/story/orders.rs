@@ -8,17 +8,18 @@ use super::StoryRun;
 use super::chaos::FirstStarts;
 use crate::base::host::HostId;
 use crate::check::starts::STARTS_WITHIN;
-use crate::check::world::{IfRunning, Look, Orders, Swarm};
+use crate::check::world::{Convergence, IfRunning, Orders, Swarm};
 use crate::checker::finding::Finding;
 use crate::checker::{Check, Oracle, ensure};
 use crate::fault::{Concern, Mistake, Scheduled};
 
-/// The requests that [`StoryRun::obey`] takes from [`Orders`] before it carries out any of them.
+/// The requests that [`StoryRun::carry_out_orders`] takes from [`Orders`] before it carries out any
+/// of them.
 struct Requests {
     faults: Vec<Scheduled>,
     swarm: Option<(Duration, Swarm)>,
     is_calm: bool,
-    look_waiters: Vec<Waker>,
+    convergence_waiters: Vec<Waker>,
     shut_down: Vec<HostId>,
 }
 
@@ -28,7 +29,7 @@ impl Requests {
             faults: std::mem::take(&mut orders.faults),
             swarm: orders.swarm.take(),
             is_calm: std::mem::take(&mut orders.calm),
-            look_waiters: std::mem::take(&mut orders.look_waiters),
+            convergence_waiters: std::mem::take(&mut orders.convergence_waiters),
             shut_down: std::mem::take(&mut orders.shut_down),
         }
     }
@@ -37,14 +38,14 @@ impl Requests {
 impl StoryRun<'_> {
     /// Carries out the requests that the test has queued in `Orders`: faults, starts, shutdowns and
     /// convergence checks.
-    pub(super) fn obey(&mut self) -> Check {
+    pub(super) fn carry_out_orders(&mut self) -> Check {
         if let Some(host) = self.world.orders(|orders| orders.stuck_start.take()) {
             return Err(
                 self.stuck(&self.cluster.survey().describe_stuck_start(host, STARTS_WITHIN))
             );
         }
 
-        let Requests { faults, swarm, is_calm, look_waiters, shut_down } =
+        let Requests { faults, swarm, is_calm, convergence_waiters, shut_down } =
             self.world.orders(|orders| {
                 self.cluster.on_crash.append(&mut orders.on_crash);
                 Requests::take(orders)
@@ -77,9 +78,9 @@ impl StoryRun<'_> {
         }
 
         self.update_obstacles();
-        if !look_waiters.is_empty() {
-            self.update_look();
-            look_waiters.into_iter().for_each(Waker::wake);
+        if !convergence_waiters.is_empty() {
+            self.update_convergence();
+            convergence_waiters.into_iter().for_each(Waker::wake);
         }
         Ok(())
     }
@@ -116,14 +117,14 @@ impl StoryRun<'_> {
     }
 
     /// Checks whether the cluster has converged, and leaves the result for the story.
-    fn update_look(&mut self) {
+    fn update_convergence(&mut self) {
         let look = match self.cluster.survey().unconverged() {
-            Some(reason) => Look::Wrong(reason),
-            None if self.world.tolerates(Finding::CrashLoop) => Look::Converged,
-            None if self.cluster.judge().may_be_in_crash_loop() => Look::Unproven,
-            None => Look::Converged,
+            Some(reason) => Convergence::Wrong(reason),
+            None if self.world.tolerates(Finding::CrashLoop) => Convergence::Converged,
+            None if self.cluster.judge().may_be_in_crash_loop() => Convergence::Unproven,
+            None => Convergence::Converged,
         };
-        self.world.orders(|orders| orders.look = Some(look));
+        self.world.orders(|orders| orders.convergence = Some(look));
     }
 
     /// Gives the story the nodes that run now, if they may have changed, and wakes its waiters.

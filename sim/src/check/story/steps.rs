@@ -114,9 +114,9 @@ impl StoryRun<'_> {
 
         self.cluster.judge().check_spinning()?;
         self.cluster.take_steps()?;
-        self.obey()?;
+        self.carry_out_orders()?;
 
-        let is_idle = !self.cluster.step(self.stuck_at)? && !self.cluster.engine.is_anybody_woken();
+        let is_idle = !self.cluster.step(self.stuck_at)? && !self.cluster.engine.is_any_woken();
         if is_idle && !self.wait_for_long_sleeps() {
             return Err(self.stuck(
                 "the test waits for something that does not happen within a virtual hour (for a \

@@ -30,7 +30,7 @@ pub trait Auditor: Send {
         false
     }
 
-    /// Runs the workload's oracles after a poll of a task. `is_well` tells whether a host is
+    /// Runs the workload's oracles after a poll of a task. `is_healthy` tells whether a host is
     /// healthy.
     fn check(&mut self, _now: SimTime, _is_well: &dyn Fn(HostId) -> bool) -> Check {
         Ok(())

@@ -55,13 +55,16 @@ impl Cluster {
     }
 
     /// Returns the healthy hosts: their node runs, is not leaving, and is not paused or blocked.
-    pub fn well(&self) -> Vec<HostId> {
-        self.processes.hosts().filter(|&host| self.processes.is_well(&self.engine, host)).collect()
+    pub fn healthy_hosts(&self) -> Vec<HostId> {
+        self.processes
+            .hosts()
+            .filter(|&host| self.processes.is_healthy(&self.engine, host))
+            .collect()
     }
 
     /// Returns the healthy hosts with their nodes.
-    pub fn well_nodes(&self) -> Vec<(HostId, &Node)> {
-        self.processes.well_nodes(&self.engine)
+    pub fn healthy_nodes(&self) -> Vec<(HostId, &Node)> {
+        self.processes.healthy_nodes(&self.engine)
     }
 
     /// Returns why the views of the healthy nodes are still wrong, or `None` if they are correct.

@@ -9,7 +9,7 @@ use crate::fault::{Action, Fault, Return, Scheduled, Timed};
 use crate::node::events::Step;
 
 /// The time by which a leave is postponed each time the `HangsUp` defect finds no call to break.
-const PUTS_OFF_FOR: Duration = Duration::from_micros(100);
+const POSTPONEMENT: Duration = Duration::from_micros(100);
 
 impl Cluster {
     /// Begins fault `number`, unless it must wait or is no longer wanted.
@@ -17,9 +17,9 @@ impl Cluster {
         if self.faults.is_over(number) || self.faults.has_begun(number) || !self.admit(number) {
             return;
         }
-        if self.puts_off(number) {
+        if self.must_postpone(number) {
             let step = Step::Begin(number);
-            self.engine.with(|state| state.env.schedule(state.env.now + PUTS_OFF_FOR, step));
+            self.engine.with(|state| state.env.schedule(state.env.now + POSTPONEMENT, step));
             return;
         }
 
@@ -62,7 +62,7 @@ impl Cluster {
             }
             Fault::Twin { node, .. } | Fault::Foreign(node) if is_up => {
                 self.crash(HostId::new(node), number);
-                self.put_in(HostId::new(node), fault);
+                self.start_impostor(HostId::new(node), fault);
             }
             // A grace period also runs out during a pause.
             Fault::Leave(_) if self.processes.supervisor().is_some() => self.command(number),
@@ -137,13 +137,15 @@ impl Cluster {
     /// Restarts the process that `fault` has ended, or gives one that it has paused its commands.
     fn resume_process(&mut self, number: usize, fault: &Fault) {
         if let Some(host) = fault.host()
-            && let Some(how) = fault.comes_back()
+            && let Some(how) = fault.restart_kind()
         {
-            self.come_back(host, number, how);
+            self.restart_after_fault(host, number, how);
         }
 
         match *fault {
-            Fault::Leave(host) => self.come_back(HostId::new(host), number, Return::default()),
+            Fault::Leave(host) => {
+                self.restart_after_fault(HostId::new(host), number, Return::default())
+            }
             Fault::FullPause(node) | Fault::Suspend { node, .. }
                 if !self.engine.is_paused(HostId::new(node)) =>
             {

@@ -119,7 +119,7 @@ impl Faults {
             return true;
         }
 
-        let is_crash = fault.comes_back().is_some() && fault.puts_in().is_none();
+        let is_crash = fault.restart_kind().is_some() && fault.impostor().is_none();
         *until == SimTime::NEVER
             && ((is_given && is_crash) || matches!(fault, Fault::Offset { .. }))
     }

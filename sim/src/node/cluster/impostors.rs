@@ -6,7 +6,7 @@ use chinwag::Node;
 use chinwag::error::StartError;
 
 use super::Cluster;
-use super::processes::Post;
+use super::processes::TaskResult;
 use crate::base::host::HostId;
 use crate::checker::views::id;
 use crate::checker::{Check, Oracle, Violation};
@@ -15,8 +15,8 @@ use crate::fault::{Fault, Impostor};
 impl Cluster {
     /// Starts the impostor of `fault`, if it has one, on `host`, whose own process has just
     /// crashed.
-    pub(super) fn put_in(&mut self, host: HostId, fault: &Fault) {
-        let Some(impostor) = fault.puts_in() else { return };
+    pub(super) fn start_impostor(&mut self, host: HostId, fault: &Fault) {
+        let Some(impostor) = fault.impostor() else { return };
         self.engine.start(host);
         let runtime = self.engine.runtime(host);
 
@@ -26,13 +26,13 @@ impl Cluster {
             Impostor::Foreign => builder.cluster(Impostor::CLUSTER),
         };
 
-        let start = async move { Post::Impostor(builder.start_on(runtime).await) };
+        let start = async move { TaskResult::Impostor(builder.start_on(runtime).await) };
         self.processes.spawn(&self.engine, host, start);
     }
 
     /// Kills the impostor on `host`, if fault `number` is one that starts an impostor.
-    pub(super) fn put_out(&mut self, host: HostId, number: usize) {
-        if self.faults.timed(number).fault.puts_in().is_some() {
+    pub(super) fn stop_impostor(&mut self, host: HostId, number: usize) {
+        if self.faults.timed(number).fault.impostor().is_some() {
             self.engine.kill(host, true);
             let impostor = self.processes[host].impostor.take();
             drop(impostor);

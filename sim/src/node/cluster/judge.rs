@@ -132,7 +132,7 @@ impl Judge<'_> {
         !is_harmed
             && faults.damaged_host.is_none()
             && self.0.unconverged().is_none()
-            && processes.well_nodes(engine).iter().all(|(_, node)| node.readiness().is_ready())
+            && processes.healthy_nodes(engine).iter().all(|(_, node)| node.readiness().is_ready())
     }
 
     /// Judges a shutdown that was asked of a fit process `at` that time, and has failed. `how` is a

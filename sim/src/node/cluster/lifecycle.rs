@@ -4,7 +4,7 @@ use chinwag::__private::simulated;
 use chinwag::cluster::OnRuntime;
 use chinwag::{Builder, Node, NodeId, Timestamp};
 
-use super::processes::Post;
+use super::processes::TaskResult;
 use super::{Cluster, Startup};
 use crate::base::choices::Site;
 use crate::base::host::HostId;
@@ -76,7 +76,7 @@ impl Cluster {
         self.limit_skew(simulated::drift_max(&builder));
 
         let runtime = self.engine.runtime(host);
-        let start = async move { Post::Started(builder.start_watched_on(runtime).await) };
+        let start = async move { TaskResult::Started(builder.start_watched_on(runtime).await) };
         self.processes.spawn(&self.engine, host, start);
     }
 
@@ -103,12 +103,12 @@ impl Cluster {
     pub(super) fn restart_after(&mut self, host: HostId, number: usize) {
         self.processes[host].crashed_by = Some(number);
         if self.faults.is_over(number) {
-            self.come_back(host, number, Return::default());
+            self.restart_after_fault(host, number, Return::default());
         }
     }
 
     /// Restarts the process on `host`, if fault `number` is the one that ended it.
-    pub(super) fn come_back(&mut self, host: HostId, number: usize, how: Return) {
+    pub(super) fn restart_after_fault(&mut self, host: HostId, number: usize, how: Return) {
         let site = &mut self.processes[host];
         if site.crashed_without_node_by == Some(number) {
             self.engine.start(host);
@@ -121,7 +121,7 @@ impl Cluster {
         site.port_offset += u16::from(how.moves);
         site.keeps_clock = how.keeps_clock;
 
-        self.put_out(host, number);
+        self.stop_impostor(host, number);
         self.engine.with(|state| state.host_state(host).clock.step(-how.behind_ms));
         self.start(host);
     }
@@ -130,7 +130,7 @@ impl Cluster {
 
     /// Drops the node of `host`, and records its end in the oracles and the trace.
     pub(super) fn stopped(&mut self, host: HostId, truth: Truth, why: &str) {
-        self.oracles.deaths.is(host, truth);
+        self.oracles.deaths.set_truth(host, truth);
         self.engine.trace(host, || RecordKind::Stop { why: why.into() });
         self.processes.set_process(&self.engine, host, None);
     }

@@ -6,7 +6,7 @@ use chinwag::__private::simulated;
 use chinwag::error::StartError;
 use chinwag::{Node, Timestamp, Watch};
 
-use super::processes::{Post, Process};
+use super::processes::{Process, TaskResult};
 use super::watcher::Watcher;
 use super::{Cluster, Startup};
 use crate::base::host::HostId;
@@ -19,8 +19,8 @@ use crate::checker::{Check, Oracle, Violation};
 impl Cluster {
     /// Runs the oracles on everything that a poll of a task on `host` may have changed.
     pub(super) fn observe(&mut self, host: HostId) -> Check {
-        let is_well = |host| self.processes.is_well(&self.engine, host);
-        self.auditor.check(self.engine.now(), &is_well)?;
+        let is_healthy = |host| self.processes.is_healthy(&self.engine, host);
+        self.auditor.check(self.engine.now(), &is_healthy)?;
 
         if let Some((host, words)) = self.engine.with(|state| state.diagnostics.panics.pop()) {
             let detail = format!("a task of host {host}: {words}");
@@ -29,12 +29,12 @@ impl Cluster {
 
         self.take_started_members(host)?;
         self.take_stack_reports(host)?;
-        self.take_post()?;
+        self.take_task_results()?;
 
         if let Some(node) = &self.processes[host].impostor {
             self.oracles.impostor(host, node.members().local());
         }
-        self.deafen();
+        self.inject_deafness();
         self.observe_node(host)
     }
 
@@ -85,7 +85,7 @@ impl Cluster {
 
     /// Injects the `Deaf` defect once it is due: cuts all traffic to the node for ever, without
     /// informing the oracles. A network cut avoids changing the driver's receive path.
-    fn deafen(&mut self) {
+    fn inject_deafness(&mut self) {
         let Some(node) = self.oracles.tamper.take_deaf_host(self.engine.now()) else { return };
 
         let others = self.processes.hosts().filter(|&other| other != node);
@@ -93,19 +93,19 @@ impl Cluster {
     }
 
     /// Processes the queued results of starts, leaves and shutdowns. Drops those of dead processes.
-    fn take_post(&mut self) -> Check {
-        for (host, process, post) in self.processes.take_post() {
+    fn take_task_results(&mut self) -> Check {
+        for (host, process, post) in self.processes.take_task_results() {
             match post {
                 _ if self.engine.process_number(host) != process => {}
-                Post::Started(started) => self.take_started(host, started)?,
-                Post::Impostor(started) => self.take_impostor(host, started)?,
-                Post::Left(number) => {
+                TaskResult::Started(started) => self.take_started(host, started)?,
+                TaskResult::Impostor(started) => self.take_impostor(host, started)?,
+                TaskResult::Left(number) => {
                     self.stopped(host, Truth::Left, "left");
                     self.processes[host].exits = true;
                     self.restart_after(host, number);
                 }
-                Post::ProgramEnded(result) => self.take_exit(host, &result)?,
-                Post::ShutDown => {
+                TaskResult::ProgramEnded(result) => self.take_exit(host, &result)?,
+                TaskResult::ShutDown => {
                     self.stopped(host, Truth::Down(self.engine.now()), "shut down");
                     self.processes[host].exits = true;
                     self.judge().nothing_is_left(host)?;

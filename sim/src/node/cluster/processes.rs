@@ -24,7 +24,7 @@ pub(crate) struct Processes {
     programs: Option<Programs>,
     sites: Vec<Operated>,
     /// Unprocessed results of spawned tasks, as `(host, process number, result)`.
-    post: Arc<Mutex<Vec<(HostId, u32, Post)>>>,
+    post: Arc<Mutex<Vec<(HostId, u32, TaskResult)>>>,
     /// The number of hosts, counted from the last, that start only on command.
     pub(crate) spare_hosts: usize,
     /// Whether a node has started or stopped. The reader of this flag clears it.
@@ -47,7 +47,8 @@ pub(super) struct Process {
     pub(super) version: u64,
     pub(super) last_stamp: Timestamp,
     pub(super) has_left: bool,
-    /// Whether the cluster has ordered the node to leave or shut down. A `Post` reports the end.
+    /// Whether the cluster has ordered the node to leave or shut down. A `TaskResult` reports the
+    /// end.
     pub(super) is_ending: bool,
     /// The address of each peer in this node's latest event about it, by host. Dead peers stay.
     pub(super) known: BTreeMap<HostId, SocketAddr>,
@@ -89,7 +90,7 @@ pub(crate) struct Operated {
 }
 
 /// The result of a task that the cluster has spawned on a host.
-pub(super) enum Post {
+pub(super) enum TaskResult {
     Started(Result<(Node, Watch), StartError>),
     /// The result of starting an impostor, a node that runs in place of the host's own.
     Impostor(Result<Node, StartError>),
@@ -172,7 +173,7 @@ impl Processes {
 
     /// Returns whether `host` is healthy: its node runs, is not leaving, and is neither paused nor
     /// blocked from I/O. Network faults are not considered.
-    pub(super) fn is_well(&self, engine: &Engine, host: HostId) -> bool {
+    pub(super) fn is_healthy(&self, engine: &Engine, host: HostId) -> bool {
         let Operated { process, stack, .. } = &self[host];
         let has_node = process.as_ref().is_some_and(|process| !process.has_left);
         let has_stack = stack.as_ref().is_some_and(|view| view.local().state != State::Left);
@@ -199,7 +200,7 @@ impl Processes {
         &self,
         engine: &Engine,
         host: HostId,
-        work: impl Future<Output = Post> + Send + 'static,
+        work: impl Future<Output = TaskResult> + Send + 'static,
     ) {
         let post = self.post.clone();
         let process = engine.process_number(host);
@@ -212,7 +213,7 @@ impl Processes {
     // ---- all hosts ----
 
     /// Takes the results of the spawned tasks, each with its host and the number of its process.
-    pub(super) fn take_post(&self) -> Vec<(HostId, u32, Post)> {
+    pub(super) fn take_task_results(&self) -> Vec<(HostId, u32, TaskResult)> {
         std::mem::take(&mut *lock(&self.post))
     }
 
@@ -220,21 +221,21 @@ impl Processes {
         self.hosts().filter(|host| self.is_in_service(*host))
     }
 
-    /// Returns the nodes of the [healthy](Self::is_well) hosts.
-    pub(super) fn well_nodes(&self, engine: &Engine) -> Vec<(HostId, &Node)> {
-        let well = self.hosts().filter(|&host| self.is_well(engine, host));
+    /// Returns the nodes of the [healthy](Self::is_healthy) hosts.
+    pub(super) fn healthy_nodes(&self, engine: &Engine) -> Vec<(HostId, &Node)> {
+        let well = self.hosts().filter(|&host| self.is_healthy(engine, host));
         well.filter_map(|host| Some((host, self.node(host)?))).collect()
     }
 
-    /// Returns the views of the nodes and the stacks of the [healthy](Self::is_well) hosts.
-    pub(super) fn well_views(&self, engine: &Engine) -> Vec<(HostId, &dyn HostView)> {
+    /// Returns the views of the nodes and the stacks of the [healthy](Self::is_healthy) hosts.
+    pub(super) fn healthy_views(&self, engine: &Engine) -> Vec<(HostId, &dyn HostView)> {
         let view_of = |host| -> Option<&dyn HostView> {
             match self.node(host) {
                 Some(node) => Some(node),
                 None => Some(self[host].stack.as_ref()?),
             }
         };
-        let well = self.hosts().filter(|&host| self.is_well(engine, host));
+        let well = self.hosts().filter(|&host| self.is_healthy(engine, host));
         well.filter_map(|host| Some((host, view_of(host)?))).collect()
     }
 

@@ -3,7 +3,7 @@
 use chinwag::__private::simulated::StartedMember;
 use chinwag::Node;
 
-use super::processes::Post;
+use super::processes::TaskResult;
 use super::{Cluster, Program};
 use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
@@ -15,7 +15,7 @@ impl Cluster {
         self.engine.with(|state| state.host_state(host).is_shared = true);
         self.processes.update_can_crash(&self.engine, host);
 
-        let run = async move { Post::ProgramEnded(program(host).await) };
+        let run = async move { TaskResult::ProgramEnded(program(host).await) };
         self.processes.spawn(&self.engine, host, run);
     }
 

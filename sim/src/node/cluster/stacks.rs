@@ -33,8 +33,8 @@ impl Cluster {
         for event in &events {
             self.oracles.note_event(now, host, event);
             let subject = self.oracles.subject(event).map(|(subject, _)| subject);
-            let is_well = |host| self.processes.is_well(&self.engine, host);
-            let are_both_well = is_well(host) && subject.is_some_and(is_well);
+            let is_healthy = |host| self.processes.is_healthy(&self.engine, host);
+            let are_both_well = is_healthy(host) && subject.is_some_and(is_healthy);
             self.oracles.event(now, host, event, are_both_well)?;
         }
 
@@ -48,6 +48,6 @@ impl Cluster {
         let Some(view) = self.processes[host].stack.take() else { return };
         let has_left = view.local().state == State::Left;
         let truth = if has_left { Truth::Left } else { Truth::Down(self.engine.now()) };
-        self.oracles.deaths.is(host, truth);
+        self.oracles.deaths.set_truth(host, truth);
     }
 }

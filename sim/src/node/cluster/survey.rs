@@ -144,7 +144,7 @@ impl<'a> Survey<'a> {
         }
 
         let now = self.engine.now();
-        let reason = self.oracles.unconverged(now, &self.processes.well_views(self.engine))?;
+        let reason = self.oracles.unconverged(now, &self.processes.healthy_views(self.engine))?;
 
         // A mistake in the programs explains more than the difference itself.
         let reason = self.describe_twins().unwrap_or(reason);
@@ -162,7 +162,7 @@ impl<'a> Survey<'a> {
         processes.hosts().find_map(|host| {
             let id = processes.node(host).filter(|node| !node.is_leaving())?.id();
             let other = processes.other_host_with(id, host)?;
-            if !processes.is_well(engine, other) {
+            if !processes.is_healthy(engine, other) {
                 return None;
             }
             Some(format!("the nodes on hosts {host} and {other} both have the id {id}"))
@@ -175,7 +175,7 @@ impl<'a> Survey<'a> {
         if !self.processes.are_programs() {
             return None;
         }
-        let mut nodes = self.processes.well_nodes(self.engine).into_iter();
+        let mut nodes = self.processes.healthy_nodes(self.engine).into_iter();
         let (host, node) = nodes.find(|(_, node)| node.members().live() == 1)?;
 
         let port = node.local_addr().port();

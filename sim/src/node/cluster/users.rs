@@ -6,7 +6,7 @@ use std::task::{Context, Waker};
 use chinwag::cluster::Metadata;
 
 use super::Cluster;
-use super::processes::Post;
+use super::processes::TaskResult;
 use crate::base::host::HostId;
 use crate::checker::Check;
 use crate::fault::Fault;
@@ -70,13 +70,13 @@ impl Cluster {
         self.processes.spawn(&self.engine, host, async move {
             let _report = node.leave().await;
             node.shutdown().await;
-            Post::Left(number)
+            TaskResult::Left(number)
         });
     }
 
     /// Returns whether to postpone fault `number`: it is a leave of a node with the `HangsUp`
     /// defect, and no call to that node is open for the defect to break.
-    pub(super) fn puts_off(&self, number: usize) -> bool {
+    pub(super) fn must_postpone(&self, number: usize) -> bool {
         let Fault::Leave(node) = self.faults.timed(number).fault else { return false };
         let host = HostId::new(node);
         self.oracles.tamper.hangs_up(host, self.engine.now()) && !self.auditor.is_called(host)
@@ -98,7 +98,7 @@ impl Cluster {
         let node = process.node.clone();
         self.processes.spawn(&self.engine, host, async move {
             node.shutdown().await;
-            Post::ShutDown
+            TaskResult::ShutDown
         });
         Ok(())
     }

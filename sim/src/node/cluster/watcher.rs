@@ -10,7 +10,7 @@ use super::processes::{Process, Processes};
 use crate::base::host::HostId;
 use crate::base::trace::record::RecordKind;
 use crate::checker::oracles::Oracles;
-use crate::checker::views::Word;
+use crate::checker::views::OwnState;
 use crate::checker::{Check, Oracle, ensure};
 use crate::fault::Cue;
 use crate::node::engine::Engine;
@@ -76,7 +76,7 @@ impl Watcher<'_> {
         self.auditor.view_changes(self.host, self.processes.hosts().len(), view);
 
         let has_left = self.process.has_left && view.local().state == State::Left;
-        let word = Word::new(has_left, &self.process.node.stats().membership);
+        let word = OwnState::new(has_left, &self.process.node.stats().membership);
         self.oracles.own(self.engine.now(), self.host, view.local().clone(), word)
     }
 
@@ -106,7 +106,7 @@ impl Watcher<'_> {
 
         let are_both_well = !self.process.has_left
             && self.engine.can_read(host)
-            && self.processes.is_well(self.engine, subject);
+            && self.processes.is_healthy(self.engine, subject);
         self.oracles.event(now, host, event, are_both_well)
     }
 

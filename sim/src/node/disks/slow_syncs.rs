@@ -164,7 +164,7 @@ impl HostDisk {
 
         let host = env.host_mut(self.host);
         host.stalled_until = at.min(host.stalled_until);
-        env.queue.push(at, HostEvent::GoesOn);
+        env.queue.push(at, HostEvent::StallEnds);
     }
 
     /// Adds the time of one sync, if syncs are slow. It blocks the thread of the process, or inside

@@ -291,7 +291,7 @@ impl TcpSockets {
     }
 
     /// Ends the delay of a slow reader at `end` of connection `id`, and wakes the reader.
-    pub(in crate::node) fn end_rest(&mut self, env: &mut Environment, id: u64, end: usize) {
+    pub(in crate::node) fn end_read_delay(&mut self, env: &mut Environment, id: u64, end: usize) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         conn.ends[end].is_resting = false;
         env.wakers.extend(conn.ends[end].reader.clone());

@@ -21,7 +21,7 @@ use chinwag_sim::__internals::base::trace::record::says;
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::tally::{EVENT_NAMES, event_index};
 use chinwag_sim::__internals::checker::tamper::Tamper as _;
-use chinwag_sim::__internals::checker::views::{Word, id};
+use chinwag_sim::__internals::checker::views::{OwnState, id};
 use chinwag_sim::__internals::checker::{Check, Oracle, Violation, ensure};
 use chinwag_sim::__internals::network::node_at;
 
@@ -363,7 +363,7 @@ impl Cluster {
 
         let local = machine.local();
         let has_left = machine.has_left();
-        let word = Word::new(has_left, &machine.stats());
+        let word = OwnState::new(has_left, &machine.stats());
         self.oracles.views.local(node, &local, has_left)?;
         self.oracles.views.life(node, &local, word)
     }
@@ -393,7 +393,7 @@ impl Cluster {
         self.show_own(node)?;
         let Some(machine) = &self.processes[node].machine else { return Ok(()) };
         for &subject in touched {
-            self.oracles.views.got(node, subject, machine.get(id(subject)).as_ref())?;
+            self.oracles.views.check_lookup(node, subject, machine.get(id(subject)).as_ref())?;
         }
         self.machines.is_aware(node, machine.awareness(), machine.config().awareness_max)?;
         self.oracles.views.snapshot(node, machine.snapshot().members(), machine.live_count())

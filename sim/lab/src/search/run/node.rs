@@ -111,10 +111,10 @@ impl Run {
 
     /// Checks that every healthy node can call every healthy node within `REACHES_WITHIN`.
     fn reach_each_other(&mut self) -> Check {
-        let well = self.cluster.well();
+        let well = self.cluster.healthy_hosts();
         let of =
             |&(host, node): &(HostId, &Node)| (User { host, ..self.user.clone() }, node.clone());
-        let users: Vec<_> = self.cluster.well_views().iter().map(of).collect();
+        let users: Vec<_> = self.cluster.healthy_views().iter().map(of).collect();
 
         let story = async move {
             for (user, node) in users {
@@ -145,7 +145,7 @@ impl Run {
     fn end(&mut self) -> Check {
         let stays = self.cluster.engine.now() + 6 * SECOND;
         self.cluster.run_until(stays)?;
-        let well = self.cluster.well();
+        let well = self.cluster.healthy_hosts();
         if !self.plan.breaks_calls_for_ever() {
             self.falls_quiet(&well)?;
         }
@@ -191,7 +191,7 @@ impl Run {
             if self.cluster.engine.poll_story(story.as_mut()).is_some() {
                 return Ok(());
             }
-            if !self.cluster.step(until)? && !self.cluster.engine.is_anybody_woken() {
+            if !self.cluster.step(until)? && !self.cluster.engine.is_any_woken() {
                 let detail = format!("not within {:.0} s of the calm", within.as_secs_f64());
                 return Err(Violation { oracle, detail });
             }
@@ -201,7 +201,7 @@ impl Run {
 
 impl Simulation for Cluster {
     type View = Node;
-    const STAYS_FOR: Duration = Duration::from_secs(10);
+    const STABLE_FOR: Duration = Duration::from_secs(10);
 
     fn now(&self) -> SimTime {
         self.engine.now()
@@ -215,8 +215,8 @@ impl Simulation for Cluster {
         &mut self.oracles
     }
 
-    fn well_views(&self) -> Vec<(HostId, &Node)> {
-        self.well_nodes()
+    fn healthy_views(&self) -> Vec<(HostId, &Node)> {
+        self.healthy_nodes()
     }
 
     fn unconverged(&self) -> Option<String> {
@@ -224,7 +224,7 @@ impl Simulation for Cluster {
     }
 
     fn awareness_max(&self) -> u8 {
-        self.well_views().iter().map(|(_, node)| node.stats().view.awareness).max().unwrap_or(0)
+        self.healthy_views().iter().map(|(_, node)| node.stats().view.awareness).max().unwrap_or(0)
     }
 }
 
@@ -233,7 +233,7 @@ impl Simulation for Cluster {
 fn can_all_meet(cluster: &Cluster) -> bool {
     let port = |host| cluster.port(host);
     let known = |observer, subject| cluster.known_addr(observer, subject);
-    can_meet(&cluster.addresses(), (&cluster.well(), SEEDS as usize), port, known)
+    can_meet(&cluster.addresses(), (&cluster.healthy_hosts(), SEEDS as usize), port, known)
 }
 
 /// Returns the function that lets the workload of `user` watch each node, and that gives the node a
