@@ -70,7 +70,7 @@ impl Chinwag {
         let pairs = nodes as u64 * (nodes as u64 - 1);
         loop {
             self.run_for(SECOND / 10);
-            let now = self.0.now();
+            let now = self.0.now().as_nanos();
             if now.is_multiple_of(SECOND) {
                 show(&self.0);
             }
@@ -83,12 +83,20 @@ impl Chinwag {
     }
 
     fn run_for(&mut self, nanos: u64) {
-        self.0.run_until(self.0.now() + nanos).expect("a calm network violates nothing");
+        self.0
+            .run_until(self.0.now() + Duration::from_nanos(nanos))
+            .expect("a calm network violates nothing");
     }
 }
 
 fn setup(nodes: usize, checks: bool) -> Setup {
-    Setup { nodes, config: Config::lan(), start_every: START_EVERY, checks, ..Setup::default() }
+    Setup {
+        nodes,
+        config: Config::lan(),
+        start_every: Duration::from_nanos(START_EVERY),
+        checks,
+        ..Setup::default()
+    }
 }
 
 /// A row's role and name, and a function that runs its cluster for some nanoseconds.
@@ -150,7 +158,7 @@ fn join(nodes: usize) {
         println!(
             "{:>4.0} s: {:>9} of {pairs} pairs apart; {:.1} s real, {} events, {} MB sent, {} of \
                 memory",
-            Duration::from_nanos(world.now()).as_secs_f64(),
+            world.now().as_secs_f64(),
             pairs - world.sights(),
             began.elapsed().as_secs_f64(),
             tally.events,

@@ -23,7 +23,9 @@ use std::time::Duration;
 
 use chinwag_lab::timers::Timers;
 use chinwag_sim::__internals::base::choices::Seeded;
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::queue::Queue;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::network::{LATENCY_MIN, Network, StreamFate};
 use chinwag_sim::fault::Fault;
 
@@ -137,30 +139,32 @@ impl<M: Machine> Net<M> {
     pub fn send(&mut self, to: SocketAddr, len: usize, parcel: M::Parcel) {
         self.sent.datagrams += 1;
         self.sent.datagram_bytes += len as u64;
-        let link = (self.node, node_at(to));
-        if let [Some(fate), _] = self.network.datagram(&mut self.choices, self.now, link, len) {
-            self.arrive(to, self.now + fate.takes, parcel, false);
+        let link = (HostId::new(self.node), HostId::new(node_at(to)));
+        let now = SimTime::from_nanos(self.now);
+        if let [Some(fate), _] = self.network.datagram(&mut self.choices, now, link, len) {
+            self.arrive(to, self.now + nanos(fate.takes), parcel, false);
         }
     }
 
     /// Sends `len` bytes on an ordered stream. Opening and closing a stream count as zero bytes.
     pub fn stream(&mut self, to: SocketAddr, len: usize, parcel: M::Parcel) {
         self.sent.stream_bytes += len as u64;
-        let link = (self.node, node_at(to));
-        if let StreamFate::Arrives(at) = self.network.stream(&mut self.choices, self.now, link, len)
-        {
-            self.arrive(to, at, parcel, true);
+        let link = (HostId::new(self.node), HostId::new(node_at(to)));
+        let now = SimTime::from_nanos(self.now);
+        if let StreamFate::Arrives(at) = self.network.stream(&mut self.choices, now, link, len) {
+            self.arrive(to, at.as_nanos(), parcel, true);
         }
     }
 
     fn arrive(&mut self, to: SocketAddr, at: u64, parcel: M::Parcel, is_stream: bool) {
         let what = ClusterEvent::Arrive { to: node_at(to), from: self.node, parcel, is_stream };
-        self.queue.push(at, what);
+        self.queue.push(SimTime::from_nanos(at), what);
     }
 
     /// Sets an alarm for the current node.
     pub fn set_alarm(&mut self, after: Duration, alarm: M::Alarm) {
-        self.queue.push(self.now + nanos(after), ClusterEvent::Alarm(self.node, alarm));
+        self.queue
+            .push(SimTime::from_nanos(self.now) + after, ClusterEvent::Alarm(self.node, alarm));
     }
 
     /// Returns an empty buffer, from the pool if possible.
@@ -210,7 +214,10 @@ impl<M: Machine> Cluster<M> {
     pub fn new(nodes: u32) -> Self {
         let mut queue = Queue::default();
         for node in 0..nodes {
-            queue.push(u64::from(node) * START_EVERY, ClusterEvent::Start(node));
+            queue.push(
+                SimTime::from_nanos(u64::from(node) * START_EVERY),
+                ClusterEvent::Start(node),
+            );
         }
         let net = Net {
             now: 0,
@@ -232,14 +239,16 @@ impl<M: Machine> Cluster<M> {
     pub fn with_loss(mut self, percent: u32, seed: u64) -> Self {
         self.net.choices = Seeded::new(seed);
         if let Some(fault) = loss(percent) {
-            self.net.queue.push(LOSES_FROM, ClusterEvent::Begin(Box::new(fault)));
+            self.net
+                .queue
+                .push(SimTime::from_nanos(LOSES_FROM), ClusterEvent::Begin(Box::new(fault)));
         }
         self
     }
 
     /// Handles the events of `span` nanoseconds of virtual time.
     fn events(&mut self, span: u64) {
-        let until = self.net.now + span;
+        let until = SimTime::from_nanos(self.net.now + span);
         loop {
             let event = self.net.queue.next().filter(|(at, _)| *at <= until);
             let timer = self.timers.next().filter(|(at, ..)| *at <= until);
@@ -248,17 +257,17 @@ impl<M: Machine> Cluster<M> {
                 (event, Some((at, order, node)))
                     if event.is_none_or(|event| (at, order) < event) =>
                 {
-                    self.net.now = self.net.now.max(at);
-                    self.wake(node);
+                    self.net.now = self.net.now.max(at.as_nanos());
+                    self.wake(node.get());
                 }
                 _ => {
                     let (at, what) = self.net.queue.pop(until).expect("it has just been looked at");
-                    self.net.now = self.net.now.max(at);
+                    self.net.now = self.net.now.max(at.as_nanos());
                     self.happen(what);
                 }
             }
         }
-        self.net.now = until;
+        self.net.now = until.as_nanos();
     }
 
     fn happen(&mut self, what: ClusterEvent<M>) {
@@ -300,7 +309,7 @@ impl<M: Machine> Cluster<M> {
     }
 
     fn wake(&mut self, node: u32) {
-        self.timers.clear(node);
+        self.timers.clear(HostId::new(node));
         self.net.node = node;
         self.machines[node as usize].wake(&mut self.net);
         self.rearm(node);
@@ -308,12 +317,13 @@ impl<M: Machine> Cluster<M> {
 
     fn rearm(&mut self, node: u32) {
         let Some(due) = self.machines[node as usize].deadline() else {
-            self.timers.clear(node);
+            self.timers.clear(HostId::new(node));
             return;
         };
-        if self.timers.get(node) != Some(due) {
+        let due = SimTime::from_nanos(due);
+        if self.timers.get(HostId::new(node)) != Some(due) {
             let order = self.net.queue.next_order();
-            self.timers.set(node, due, order);
+            self.timers.set(HostId::new(node), due, order);
         }
     }
 }
@@ -340,7 +350,7 @@ impl<M: Machine> Virtual for Cluster<M> {
     }
 
     fn end(&mut self, node: u32, ending: Ending) -> usize {
-        self.timers.clear(node);
+        self.timers.clear(HostId::new(node));
         self.net.hosts.end(node, ending);
         if ending == Ending::Killed {
             let own = self.machines[node as usize].connections();

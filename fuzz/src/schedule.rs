@@ -5,16 +5,18 @@
 //! must heal.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chinwag_core::membership::Config;
 use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run_with};
 use chinwag_sim::__internals::base::choices::Bytes;
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::trace::record::{Belief, RecordKind};
+use chinwag_sim::__internals::checker::Oracle;
 
 use crate::coverage::{Doubt, Reached, UNKNOWN_KIND};
 use crate::input::Input;
 
-const SECOND: u64 = 1_000_000_000;
 /// The bytes before the choices. They encode the number of nodes, the duration, the preset and the
 /// seed.
 pub const HEAD_LEN: usize = 5;
@@ -30,7 +32,7 @@ pub fn run(data: &[u8]) -> Reached {
     // The oracle `vacuity` fails if nothing happened. An input that drops every datagram causes
     // that, and it is no defect of the cluster.
     if let Some(failure) =
-        outcome.failure.as_ref().filter(|failure| failure.violation.oracle != "vacuity")
+        outcome.failure.as_ref().filter(|failure| failure.violation.oracle != Oracle::Vacuity)
     {
         panic!("{failure}\n  {} nodes, seed {}, {:?}", scenario.nodes, scenario.seed, outcome.plan);
     }
@@ -51,7 +53,7 @@ pub fn scenario(data: &[u8]) -> (Scenario, Bytes) {
         level: Level::Protocol,
         nodes,
         seed: seed.into(),
-        span: SECOND * span as u64,
+        span: Duration::from_secs(span as u64),
         config,
         faults: Faults::Swarm(None),
         traces: true,
@@ -64,7 +66,7 @@ pub fn scenario(data: &[u8]) -> (Scenario, Bytes) {
 /// by its sender's state in the receiver's view.
 fn reached(outcome: &RunOutcome) -> Reached {
     let mut reached = Reached::default();
-    let mut beliefs: BTreeMap<(u32, u32), Doubt> = BTreeMap::new();
+    let mut beliefs: BTreeMap<(HostId, HostId), Doubt> = BTreeMap::new();
     let mut says: BTreeMap<u64, &str> = BTreeMap::new();
     for record in &outcome.trace {
         let Some(node) = record.node else { continue };

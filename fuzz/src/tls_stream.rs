@@ -21,6 +21,7 @@ use chinwag::fuzzing::Encryption;
 use chinwag::runtime::Stream;
 use chinwag::security::SecurityMode;
 use chinwag_sim::__internals::base::choices::Bytes;
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::node::Engine;
 
 use crate::input::Input;
@@ -151,7 +152,8 @@ pub fn run(data: &[u8], allocated: fn() -> usize) -> Reached {
     let engine = Engine::new(1, 7, Box::new(Bytes::default()));
     let encryption = |secret: u8, mode| {
         let secret = Secret::from_bytes([secret; 32]);
-        Encryption::new(engine.runtime(0), secret, mode).expect("the algorithms are there")
+        Encryption::new(engine.runtime(HostId::new(0)), secret, mode)
+            .expect("the algorithms are there")
     };
     let are_strangers = kind == 0;
     let mode = if kind == 1 { SecurityMode::Transitional } else { SecurityMode::Required };

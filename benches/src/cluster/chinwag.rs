@@ -5,6 +5,8 @@ use std::time::Duration;
 use chinwag_core::membership::Config;
 use chinwag_lab::protocol::{DeclaredDeath, Setup, World};
 use chinwag_sim::__internals::base::choices::Seeded;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::checker::tally::Tally;
 use chinwag_sim::__internals::fault::Plan;
 
@@ -29,7 +31,7 @@ impl Chinwag {
             nodes: nodes as usize,
             seeds: SEEDS as usize,
             config,
-            start_every: START_EVERY,
+            start_every: Duration::from_nanos(START_EVERY),
             checks: false,
             ..Setup::default()
         };
@@ -45,11 +47,11 @@ impl Chinwag {
 
 impl Virtual for Chinwag {
     fn run_for(&mut self, span: u64) {
-        self.world.run_until(self.now() + span).expect("nothing is checked");
+        self.world.run_until(SimTime::from_nanos(self.now() + span)).expect("nothing is checked");
     }
 
     fn now(&self) -> u64 {
-        self.world.now()
+        self.world.now().as_nanos()
     }
 
     fn is_converged(&self) -> bool {
@@ -62,13 +64,17 @@ impl Virtual for Chinwag {
     }
 
     fn end(&mut self, node: u32, ending: Ending) -> usize {
-        self.world.crash(node, ending == Ending::Vanished);
+        self.world.crash(HostId::new(node), ending == Ending::Vanished);
         self.living -= 1;
         self.living
     }
 
     fn take_deaths(&mut self) -> Vec<Death> {
-        let death = |DeclaredDeath { at, observer, subject, .. }| Death { at, observer, subject };
+        let death = |DeclaredDeath { at, observer, subject, .. }| Death {
+            at: at.as_nanos(),
+            observer: observer.get(),
+            subject: subject.get(),
+        };
         self.world.take_deaths().into_iter().map(death).collect()
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::network::LATENCY_MIN;
 use chinwag_sim::fault::{Fault, Quality};
 
@@ -86,7 +87,8 @@ impl<M: Machine> Net<M> {
     }
 
     pub(super) fn notify(&mut self, node: u32, of: u32, after: u64, notice: Notice<M::Parcel>) {
-        self.queue.push(self.now + after, ClusterEvent::Notice { node, of, notice });
+        self.queue
+            .push(SimTime::from_nanos(self.now + after), ClusterEvent::Notice { node, of, notice });
     }
 }
 

@@ -133,12 +133,12 @@ mod tests {
         for step in 0..20_000_u64 {
             let drawn = chinwag_core::rng::mix(step);
             let node = usize::try_from(drawn % 97).expect("below 97");
-            let who = u32::try_from(node).expect("below 97");
+            let who = HostId::new(u32::try_from(node).expect("below 97"));
             if drawn >> 60 == 0 {
                 timers.clear(who);
                 model[node] = None;
             } else {
-                let at = drawn >> 16 & 0xff;
+                let at = SimTime::from_nanos(drawn >> 16 & 0xff);
                 timers.set(who, at, step);
                 model[node] = Some((at, step, who));
             }
@@ -148,7 +148,7 @@ mod tests {
         while let Some((_, _, node)) = timers.next() {
             assert_eq!(timers.next(), model.iter().flatten().min().copied());
             timers.clear(node);
-            model[node as usize] = None;
+            model[node] = None;
         }
         assert_eq!(model.iter().flatten().count(), 0);
     }

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::Duration;
 
 use chinwag_lab::search::run::{Faults, Level, Scenario, run};
 use serde_json::Value;
@@ -183,7 +184,7 @@ fn a_replay_says_that_another_release_wrote_the_tape() {
 #[test]
 #[ignore = "slow"]
 fn another_process_runs_a_seed_alike() {
-    let span = 20_000_000_000;
+    let span = Duration::from_secs(20);
     let usual = Scenario { level: Level::Node, seed: 4, span, ..Scenario::default() };
     let odd = Scenario { faults: Faults::Odd(None), ..usual.clone() };
     for (version, scenario) in [("n1", usual), ("n1o", odd)] {

@@ -142,12 +142,13 @@ mod tests {
     fn drift_is_turned_round_to_the_nanosecond() {
         for ppm in [-100_000, -333, -1, 0, 1, 333, 100_000] {
             let mut clock = HostClock::right();
-            clock.drift(5_000, ppm);
+            clock.drift(SimTime::from_nanos(5_000), ppm);
             for local in (5_000..20_000).step_by(7) {
                 let at = clock.true_time(Instant::from_nanos(local));
                 assert!(clock.read(at).mono.as_nanos() >= local, "{ppm} {local}");
                 assert!(
-                    at == 5_000 || clock.read(at - 1).mono.as_nanos() < local,
+                    at == SimTime::from_nanos(5_000)
+                        || clock.read(at - Duration::from_nanos(1)).mono.as_nanos() < local,
                     "{ppm} {local}: the first"
                 );
             }
@@ -157,33 +158,34 @@ mod tests {
     #[test]
     fn a_suspended_host_has_a_monotonic_clock_that_stands_still() {
         let second = 1_000_000_000;
+        let at = |seconds| SimTime::after(Duration::from_secs(seconds));
         for (wall_stops, wall_shows) in [(false, 5), (true, 0)] {
             let mut clock = HostClock::right();
-            clock.stop(10 * second, wall_stops);
-            assert_eq!(clock.true_time(Instant::from_nanos(11 * second)), u64::MAX);
-            let asleep = clock.read(15 * second);
+            clock.stop(at(10), wall_stops);
+            assert_eq!(clock.true_time(Instant::from_nanos(11 * second)), SimTime::NEVER);
+            let asleep = clock.read(at(15));
             assert_eq!(asleep.mono.as_nanos(), 10 * second);
             let wall = Duration::from_nanos(asleep.wall.as_nanos() - WALL_START.as_nanos());
             assert_eq!(wall.as_secs(), 10 + wall_shows);
-            clock.resume(15 * second);
-            assert_eq!(clock.read(15 * second), asleep, "nothing jumps as it goes on");
-            assert_eq!(clock.read(17 * second).mono.as_nanos(), 12 * second);
+            clock.resume(at(15));
+            assert_eq!(clock.read(at(15)), asleep, "nothing jumps as it goes on");
+            assert_eq!(clock.read(at(17)).mono.as_nanos(), 12 * second);
             let due = clock.true_time(Instant::from_nanos(11 * second));
-            assert_eq!(due, 16 * second, "a timer comes after what was left of it");
+            assert_eq!(due, at(16), "a timer comes after what was left of it");
         }
     }
 
     #[test]
     fn a_change_of_rate_and_a_step_leave_the_monotonic_side_whole() {
         let mut clock = HostClock::right();
-        let before = clock.read(1_000_000);
-        clock.drift(1_000_000, 200);
+        let before = clock.read(SimTime::from_nanos(1_000_000));
+        clock.drift(SimTime::from_nanos(1_000_000), 200);
         clock.step(-5_000);
-        let after = clock.read(1_000_000);
+        let after = clock.read(SimTime::from_nanos(1_000_000));
         assert_eq!(after.mono, before.mono);
         assert_eq!(after.wall + Duration::from_secs(5), before.wall);
         assert_eq!(
-            clock.read(1_001_000_000).mono.as_nanos() - after.mono.as_nanos(),
+            clock.read(SimTime::from_nanos(1_001_000_000)).mono.as_nanos() - after.mono.as_nanos(),
             1_000_200_000
         );
     }

@@ -66,17 +66,17 @@ mod tests {
     fn events_come_by_time_and_then_by_order() {
         let mut queue = Queue::default();
         for (at, name) in [(5, 'a'), (3, 'b'), (5, 'c'), (3, 'd'), (9, 'e')] {
-            queue.push(at, name);
+            queue.push(SimTime::from_nanos(at), name);
         }
         let mut taken = String::new();
-        while let Some((_, name)) = queue.pop(5) {
+        while let Some((_, name)) = queue.pop(SimTime::from_nanos(5)) {
             taken.push(name);
             if name == 'b' {
-                queue.push(4, 'f');
+                queue.push(SimTime::from_nanos(4), 'f');
             }
         }
         assert_eq!(taken, "bdfac");
-        assert_eq!(queue.pop(u64::MAX), Some((9, 'e')));
-        assert_eq!(queue.pop(u64::MAX), None);
+        assert_eq!(queue.pop(SimTime::NEVER), Some((SimTime::from_nanos(9), 'e')));
+        assert_eq!(queue.pop(SimTime::NEVER), None);
     }
 }

@@ -89,7 +89,7 @@ mod tests {
     use crate::base::trace::record::RecordKind;
 
     fn note(at: SimTime, text: &str) -> Record {
-        Record { at, node: Some(1), what: RecordKind::Note { text: text.into() } }
+        Record { at, node: Some(HostId::new(1)), what: RecordKind::Note { text: text.into() } }
     }
 
     #[test]
@@ -108,9 +108,13 @@ mod tests {
 
     #[test]
     fn where_two_traces_part_is_shown() {
-        let one = [note(0, "a"), note(1_000_000_000, "b"), note(2_000_000_000, "c")];
+        let one = [
+            note(SimTime::ZERO, "a"),
+            note(SimTime::from_nanos(1_000_000_000), "b"),
+            note(SimTime::from_nanos(2_000_000_000), "c"),
+        ];
         assert_eq!(difference(&one, &one), None);
-        let other = [note(0, "a"), note(1_000_000_000, "x")];
+        let other = [note(SimTime::ZERO, "a"), note(SimTime::from_nanos(1_000_000_000), "x")];
         let text = difference(&one, &other).expect("they differ");
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].contains(r#""text":"a""#), "{text}");

@@ -228,7 +228,9 @@ mod tests {
     fn order_and_contents_show() {
         let of = |events: &[(u64, u64, u64)]| {
             let mut hash = TraceHash::default();
-            events.iter().for_each(|&(at, what, contents)| hash.add(at, what, contents));
+            events.iter().for_each(|&(at, what, contents)| {
+                hash.add(SimTime::from_nanos(at), what, contents)
+            });
             hash.to_string()
         };
         let base = of(&[(1, 2, 3), (4, 5, 6)]);

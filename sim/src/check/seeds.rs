@@ -309,7 +309,6 @@ fn seed_of(bytes: &[u8]) -> u64 {
 
 /// Runs `seeds` on `jobs` threads until one fails. Returns what they have tested, or the token and
 /// the failure of the lowest failing seed among those that ran.
-#[expect(clippy::result_large_err, reason = "a test gets one result")]
 fn run_seeds(
     test: &Test,
     seeds: &Range<u64>,

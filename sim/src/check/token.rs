@@ -294,7 +294,11 @@ mod tests {
     fn less_of_a_fault_is_less_and_comes_to_an_end() {
         let quality = Quality { loss: 400_000, ..Quality::default() };
         let fault = Fault::Link { from: vec![0, 1], to: vec![2], quality };
-        let timed = Scheduled::from(Timed { at: 5, until: 8_000_000_005, fault });
+        let timed = Scheduled::from(Timed {
+            at: SimTime::from_nanos(5),
+            until: SimTime::from_nanos(8_000_000_005),
+            fault,
+        });
         let mut kept = KeptFault::all_of(7);
         let mut steps = 0;
         while let Some(less) = kept.less(&kept.applied(timed.clone())).pop() {
@@ -303,7 +307,7 @@ mod tests {
             assert!(steps < 100, "{kept:?}");
         }
         let left = kept.applied(timed.clone()).timed;
-        assert!(left.until - left.at <= SHORTEST && left.until > left.at, "{left:?}");
+        assert!(left.until.since(left.at) <= SHORTEST && left.until > left.at, "{left:?}");
         assert!(
             matches!(left.fault, Fault::Link { quality, .. } if quality.loss <= 2_000),
             "{left:?}"

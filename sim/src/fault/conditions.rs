@@ -136,17 +136,17 @@ mod tests {
             (Fault::IoBlock(0), Conditions::is_blocked),
             (Fault::EarlyTimers(0), Conditions::has_early_timers),
             (Fault::LookupFails(0), Conditions::fails_lookups),
-            (slow, |conditions| conditions.read_interval() == Some(5)),
+            (slow, |conditions| conditions.read_interval() == Some(Duration::from_nanos(5))),
         ];
         for (fault, holds) in rows {
             let mut conditions = Conditions::default();
             let mut clock = HostClock::right();
             assert!(!holds(&conditions), "{fault:?}");
-            conditions.begin(&fault, &mut clock, 1);
-            conditions.begin(&fault, &mut clock, 2);
-            conditions.end(&fault, &mut clock, 3);
+            conditions.begin(&fault, &mut clock, SimTime::from_nanos(1));
+            conditions.begin(&fault, &mut clock, SimTime::from_nanos(2));
+            conditions.end(&fault, &mut clock, SimTime::from_nanos(3));
             assert!(holds(&conditions), "{fault:?}");
-            conditions.end(&fault, &mut clock, 4);
+            conditions.end(&fault, &mut clock, SimTime::from_nanos(4));
             assert_eq!(conditions, Conditions::default(), "{fault:?}");
         }
     }

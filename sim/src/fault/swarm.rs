@@ -378,9 +378,12 @@ mod tests {
                 families.insert(timed.fault.family());
                 let is_from_start =
                     matches!(timed.fault, Fault::Offset { .. } | Fault::LookupFails(_));
-                assert!(timed.at >= QUIET_START || is_from_start, "{timed:?}");
+                assert!(timed.at >= SimTime::after(QUIET_START) || is_from_start, "{timed:?}");
                 assert!(timed.at < timed.until, "{timed:?}");
-                assert!(timed.until <= 60 * SECOND || timed.until == SimTime::NEVER, "{timed:?}");
+                assert!(
+                    timed.until <= SimTime::after(60 * SECOND) || timed.until == SimTime::NEVER,
+                    "{timed:?}"
+                );
                 assert!(timed.fault.node().is_none_or(|node| node < 5));
             }
         }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::base::time::SimTime;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -12,12 +13,20 @@ fn a_plan_is_read_as_people_write_it() {
         { "at": "3s", "for": "10s", "fault": { "full_pause": 2 } }
     ] }"#;
     let quality = Quality { loss: 50_000, delay: Duration::from_millis(20), ..Quality::default() };
-    let of = |at, until, fault| Timed { at: at * SECOND, until, fault };
+    let of = |at, until, fault| Timed { at: SimTime::after(Duration::from_secs(at)), until, fault };
     let expected = vec![
-        of(10, 11_500_000_000, Fault::Cut { from: vec![0, 1], to: vec![2, 3, 4], one_way: false }),
-        of(0, u64::MAX, Fault::Link { from: vec![], to: vec![3], quality }),
-        of(20, 25 * SECOND, Fault::Crash { node: 3, moves: false, keeps_clock: false }),
-        of(3, 13 * SECOND, Fault::FullPause(2)),
+        of(
+            10,
+            SimTime::from_nanos(11_500_000_000),
+            Fault::Cut { from: vec![0, 1], to: vec![2, 3, 4], one_way: false },
+        ),
+        of(0, SimTime::NEVER, Fault::Link { from: vec![], to: vec![3], quality }),
+        of(
+            20,
+            SimTime::after(25 * SECOND),
+            Fault::Crash { node: 3, moves: false, keeps_clock: false },
+        ),
+        of(3, SimTime::after(13 * SECOND), Fault::FullPause(2)),
     ];
     assert_eq!(Plan::parse(json, 5), Ok(Plan { faults: expected }));
 }
@@ -27,16 +36,19 @@ fn a_plan_takes_durations_as_the_settings_do() {
     let start = |at: &str| {
         let json =
             format!(r#"{{ "faults": [ {{ "at": "{at}", "fault": {{ "full_pause": 2 }} }} ] }}"#);
-        Plan::parse(&json, 5).map(|plan| plan.faults[0].at).map_err(|wrong| wrong.to_string())
+        Plan::parse(&json, 5)
+            .map(|plan| plan.faults[0].at.elapsed())
+            .map_err(|wrong| wrong.to_string())
     };
     for (text, seconds) in [("1m 30s", 90), ("2min", 120), ("1.5m", 90), ("0.25h", 900)] {
         assert_eq!(start(text), Ok(seconds * SECOND), "{text}");
     }
-    for (text, nanos) in [("0.0015s", 1_500_000), ("2.5us", 2_500), ("1000000001ns", SECOND + 1)] {
-        assert_eq!(start(text), Ok(nanos), "{text}");
+    for (text, nanos) in [("0.0015s", 1_500_000), ("2.5us", 2_500), ("1000000001ns", 1_000_000_001)]
+    {
+        assert_eq!(start(text), Ok(Duration::from_nanos(nanos)), "{text}");
     }
     for text in [".3s", "0.30000000000000004s", "300.0000001ms"] {
-        assert_eq!(start(text), Ok(300_000_000), "{text}");
+        assert_eq!(start(text), Ok(Duration::from_millis(300)), "{text}");
     }
     assert!(start("1M").is_err_and(|error| error.contains("`m` for minutes")));
 }

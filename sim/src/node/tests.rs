@@ -16,6 +16,7 @@ mod odd;
 use super::Engine;
 use super::tcp::WINDOW;
 use crate::base::choices::{Seeded, Tape};
+use crate::base::host::HostId;
 use crate::fault::{Fault, Quality};
 
 const LONG: Duration = Duration::from_secs(1_000);
@@ -30,29 +31,37 @@ impl Engine {
     }
 
     async fn sleep(&self, host: u32, time: Duration) {
-        let runtime = self.runtime(host);
+        let runtime = self.runtime(HostId::new(host));
         sleep_until(&*runtime, runtime.now().mono + time).await;
     }
 
     async fn streams(&self, from: u32, to: u32) -> (Box<dyn Stream>, Box<dyn Stream>) {
-        let mut listener = self.runtime(to).listen(self.addr(to)).await.expect("a free port");
+        let mut listener = self
+            .runtime(HostId::new(to))
+            .listen(self.addr(HostId::new(to)))
+            .await
+            .expect("a free port");
         let addr = listener.local_addr().expect("bound");
-        let dialled = self.runtime(from).connect(addr).await.expect("connected");
+        let dialled = self.runtime(HostId::new(from)).connect(addr).await.expect("connected");
         (dialled, poll_fn(|cx| listener.poll_accept(cx)).await.expect("accepted"))
     }
 
     async fn udp(&self, host: u32) -> (Box<dyn UdpSocket>, std::net::SocketAddr) {
-        let socket = self.runtime(host).bind_udp(self.addr(host)).await.expect("a free port");
+        let socket = self
+            .runtime(HostId::new(host))
+            .bind_udp(self.addr(HostId::new(host)))
+            .await
+            .expect("a free port");
         let addr = socket.local_addr().expect("bound");
         (socket, addr)
     }
 
     fn owner(&self, of: std::net::SocketAddr) -> Option<u32> {
-        self.with(|state| state.env.network.addresses.owner(of))
+        self.with(|state| state.env.network.addresses.owner(of)).map(HostId::get)
     }
 
     fn true_now(&self) -> Duration {
-        Duration::from_nanos(self.now())
+        self.now().elapsed()
     }
 }
 
@@ -79,14 +88,18 @@ fn a_partition_holds_a_stream_up_and_loses_nothing_of_it() {
 fn nobody_answers_across_a_partition() {
     let engine = engine(2);
     engine.run(async {
-        let listener = engine.runtime(1).listen(engine.addr(1)).await.expect("a free port");
+        let listener = engine
+            .runtime(HostId::new(1))
+            .listen(engine.addr(HostId::new(1)))
+            .await
+            .expect("a free port");
         let addr = listener.local_addr().expect("bound");
         engine.begin_fault(0, &cut());
-        let error = engine.runtime(0).connect(addr).await.err().expect("cut off");
+        let error = engine.runtime(HostId::new(0)).connect(addr).await.err().expect("cut off");
         assert_eq!(error.kind(), ErrorKind::TimedOut);
         assert!(engine.true_now() > Duration::from_secs(120));
         engine.end_fault(0, &cut());
-        engine.runtime(0).connect(addr).await.expect("the backlog has room");
+        engine.runtime(HostId::new(0)).connect(addr).await.expect("the backlog has room");
     });
 }
 
@@ -96,7 +109,7 @@ fn a_process_that_stands_still_takes_nothing_in_and_misses_nothing() {
     engine.run(async {
         let (mut from, _) = engine.udp(0).await;
         let (mut to, addr) = engine.udp(1).await;
-        let task = spawn(&*engine.runtime(1), async move {
+        let task = spawn(&*engine.runtime(HostId::new(1)), async move {
             let mut buf = [0; 10];
             receive(&mut *to, &mut buf).await
         });
@@ -147,25 +160,32 @@ fn a_process_that_dies_leaves_nothing_behind() {
             let (socket, addr) = engine.udp(1).await;
             let ended = Arc::new(());
             let held = ended.clone();
-            let runtime = engine.runtime(1);
+            let runtime = engine.runtime(HostId::new(1));
             runtime.spawn(Box::pin(async move {
                 let _held = (held, two, socket);
                 std::future::pending::<()>().await;
             }));
             engine.sleep(0, Duration::from_secs(1)).await;
-            engine.kill(1, sends_reset);
+            engine.kill(HostId::new(1), sends_reset);
             assert_eq!(Arc::strong_count(&ended), 1, "the task is dropped");
-            assert_eq!((engine.sockets_of(1), engine.tasks_of(1)), (0, 0));
+            assert_eq!(
+                (engine.sockets_of(HostId::new(1)), engine.tasks_of(HostId::new(1))),
+                (0, 0)
+            );
             assert!(runtime.bind_udp(addr).await.is_err(), "the process is over");
             write(&mut *one, b"anybody?").await.expect("there is room");
             engine.sleep(0, Duration::from_secs(10)).await;
             let mut buf = [0; 1];
             let heard = poll_with(Waker::noop(), |cx| one.poll_read(cx, &mut buf));
             assert_eq!(heard.is_ready(), sends_reset);
-            engine.start(1);
+            engine.start(HostId::new(1));
             let end = read(&mut *one, &mut buf).await.map_err(|error| error.kind());
             assert_eq!(end, if sends_reset { Ok(0) } else { Err(ErrorKind::ConnectionReset) });
-            engine.runtime(1).bind_udp(addr).await.expect("its port is free for the next process");
+            engine
+                .runtime(HostId::new(1))
+                .bind_udp(addr)
+                .await
+                .expect("its port is free for the next process");
         });
     }
 }
@@ -213,7 +233,7 @@ fn a_connection_is_broken_with_word_or_without() {
     let engine = engine(2);
     engine.run(async {
         let (mut one, mut two) = engine.streams(0, 1).await;
-        assert_eq!(engine.break_streams(1, 0, false), 1);
+        assert_eq!(engine.break_streams(HostId::new(1), HostId::new(0), false), 1);
         write(&mut *one, b"into the void").await.expect("there is room");
         engine.sleep(0, LONG).await;
         let mut buf = [0; 1];
@@ -221,7 +241,7 @@ fn a_connection_is_broken_with_word_or_without() {
         let (mut three, mut four) = engine.streams(0, 1).await;
         write(&mut *three, b"another").await.expect("written");
         assert_eq!(read_up_to(&mut *four, 7).await.expect("a new one is whole"), b"another");
-        engine.break_streams(0, 1, true);
+        engine.break_streams(HostId::new(0), HostId::new(1), true);
         for end in [&mut one, &mut two, &mut three, &mut four] {
             assert_eq!(
                 read(&mut **end, &mut buf).await.expect_err("broken").kind(),
@@ -236,16 +256,16 @@ fn timers_go_by_the_host_s_own_clock_and_are_never_early_by_it() {
     let engine = engine(2);
     engine.run(async {
         let fast = Fault::Clock { node: 1, step_ms: -5_000, drift_ppm: 100_000 };
-        let wall = engine.runtime(1).now().wall;
+        let wall = engine.runtime(HostId::new(1)).now().wall;
         engine.begin_fault(0, &fast);
-        assert_eq!(engine.runtime(1).now().wall + Duration::from_secs(5), wall);
+        assert_eq!(engine.runtime(HostId::new(1)).now().wall + Duration::from_secs(5), wall);
         engine.sleep(1, Duration::from_secs(11)).await;
         assert_eq!(engine.true_now(), Duration::from_secs(10));
         engine.end_fault(0, &fast);
         engine.begin_fault(1, &Fault::EarlyTimers(1));
-        let begun = engine.runtime(1).now().mono;
+        let begun = engine.runtime(HostId::new(1)).now().mono;
         engine.sleep(1, Duration::from_secs(20)).await;
-        assert_eq!(engine.runtime(1).now().mono.since(begun), Duration::from_secs(20));
+        assert_eq!(engine.runtime(HostId::new(1)).now().mono.since(begun), Duration::from_secs(20));
     });
 }
 
@@ -253,16 +273,19 @@ fn timers_go_by_the_host_s_own_clock_and_are_never_early_by_it() {
 fn names_are_looked_up_and_may_fail() {
     let engine = engine(2);
     engine.run(async {
-        engine.set_name("one", 1);
-        let mut expected = engine.addr(1);
+        engine.set_name("one", HostId::new(1));
+        let mut expected = engine.addr(HostId::new(1));
         expected.set_port(80);
-        assert_eq!(engine.runtime(0).lookup("one:80").await.expect("known"), [expected]);
+        assert_eq!(
+            engine.runtime(HostId::new(0)).lookup("one:80").await.expect("known"),
+            [expected]
+        );
         engine.begin_fault(0, &Fault::LookupFails(0));
         assert_eq!(
-            engine.runtime(0).lookup("one:80").await.expect_err("down").kind(),
+            engine.runtime(HostId::new(0)).lookup("one:80").await.expect_err("down").kind(),
             ErrorKind::TimedOut
         );
-        assert!(engine.runtime(1).lookup("one:80").await.is_ok());
+        assert!(engine.runtime(HostId::new(1)).lookup("one:80").await.is_ok());
     });
 }
 
@@ -297,7 +320,7 @@ fn a_seed_is_an_order() {
         engine.run(async {
             let (mut one, mut two) = engine.streams(0, 1).await;
             let order = Arc::new(std::sync::Mutex::new(Vec::new()));
-            let runtime = engine.runtime(0);
+            let runtime = engine.runtime(HostId::new(0));
             let tasks: Vec<_> = (0..50)
                 .map(|number| {
                     let order = order.clone();

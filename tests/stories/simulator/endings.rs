@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use chinwag_core::time::nanos;
 use chinwag_lab::search::explore::{Search, search};
 use chinwag_lab::search::run::{Faults, Level, Scenario};
 use chinwag_sim::__internals::base::repeat::Twice;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::fault::{ODD_FAMILIES, Plan, Timed};
 use chinwag_sim::fault::{Addresses, Answers, Fault, Quality};
 
 const SPAN: Duration = Duration::from_secs(40);
 
 fn explore(faults: Faults, level: Level, nodes: usize, seeds: std::ops::Range<u64>) -> Search {
-    let scenario = Scenario { level, nodes, span: nanos(SPAN), faults, ..Scenario::default() };
+    let scenario = Scenario { level, nodes, span: SPAN, faults, ..Scenario::default() };
     search(&scenario, seeds, 2, Twice::Some, 1, &|_| {})
 }
 
@@ -96,11 +96,12 @@ fn every_odd_fault() -> Vec<Fault> {
 #[ignore = "slow"]
 fn no_oracle_fails_for_a_fault_with_an_end_or_without() {
     for fault in every_fault().into_iter().chain(every_odd_fault()) {
-        for until in [nanos(Duration::from_secs(30)), u64::MAX] {
-            let timed = Timed { at: nanos(Duration::from_secs(5)), until, fault: fault.clone() };
+        for until in [SimTime::after(Duration::from_secs(30)), SimTime::NEVER] {
+            let timed =
+                Timed { at: SimTime::after(Duration::from_secs(5)), until, fault: fault.clone() };
             let pause = Timed {
-                at: nanos(Duration::from_secs(20)),
-                until: nanos(Duration::from_secs(22)),
+                at: SimTime::after(Duration::from_secs(20)),
+                until: SimTime::after(Duration::from_secs(22)),
                 fault: Fault::FullPause(4),
             };
             let plan = Plan { faults: vec![timed, pause] };
@@ -111,9 +112,9 @@ fn no_oracle_fails_for_a_fault_with_an_end_or_without() {
 }
 
 /// Runs each fault alone at node level, until `until`. Two tests call this, to run in parallel.
-fn every_fault_at_node_level(until: u64) {
+fn every_fault_at_node_level(until: SimTime) {
     for fault in every_fault().into_iter().chain(every_odd_fault()) {
-        let timed = Timed { at: nanos(Duration::from_secs(5)), until, fault };
+        let timed = Timed { at: SimTime::after(Duration::from_secs(5)), until, fault };
         let plan = Plan { faults: vec![timed] };
         let found = explore(Faults::These(plan.clone()), Level::Node, 5, 0..1);
         assert_holds(&found, &plan);
@@ -123,13 +124,13 @@ fn every_fault_at_node_level(until: u64) {
 #[test]
 #[ignore = "slow"]
 fn no_oracle_of_the_node_level_fails_for_a_fault_with_an_end() {
-    every_fault_at_node_level(nanos(Duration::from_secs(30)));
+    every_fault_at_node_level(SimTime::after(Duration::from_secs(30)));
 }
 
 #[test]
 #[ignore = "slow"]
 fn no_oracle_of_the_node_level_fails_for_a_fault_without_an_end() {
-    every_fault_at_node_level(u64::MAX);
+    every_fault_at_node_level(SimTime::NEVER);
 }
 
 /// At seed 862, permanent packet loss causes a suspicion. The oracle `rests` must accept the loss
@@ -146,7 +147,7 @@ fn loss_that_never_ends_and_a_pause_excuse_nothing_and_fail_nothing() {
     assert!(plan.is_mild() && plan.disturbs_for_ever() && !plan.parts_for_ever());
     let scenario = Scenario {
         nodes: 7,
-        span: nanos(Duration::from_secs(60)),
+        span: Duration::from_secs(60),
         faults: Faults::These(plan.clone()),
         ..Scenario::default()
     };
@@ -165,7 +166,7 @@ fn the_calm_waits_until_all_know_that_a_udp_block_is_over() {
     let plan = Plan::parse(plan, 5).expect("a plan");
     let scenario = Scenario {
         nodes: 5,
-        span: nanos(Duration::from_secs(20)),
+        span: Duration::from_secs(20),
         faults: Faults::These(plan.clone()),
         ..Scenario::default()
     };

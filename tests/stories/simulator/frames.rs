@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use chinwag::{Context, Node, View, message, service};
 use chinwag_lab::search::run::{Level, Scenario, run};
@@ -94,7 +95,7 @@ fn a_failing_story_shows_which_call_did_what() {
 #[test]
 #[ignore = "slow"]
 fn the_frames_of_the_standard_workload_fit_together() {
-    let span = 20_000_000_000;
+    let span = Duration::from_secs(20);
     let scenario =
         Scenario { level: Level::Node, traces: true, span, seed: 3, ..Scenario::default() };
     let outcome = run(&scenario);

@@ -8,9 +8,9 @@ use chinwag_sim::__internals::base::choices::{Recorder, Seeded};
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::fault::Fault;
 
-const SECOND: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 
-fn swarm(seed: u64, seconds: u64) -> Scenario {
+fn swarm(seed: u64, seconds: u32) -> Scenario {
     Scenario { level: Level::Node, seed, span: seconds * SECOND, ..Scenario::default() }
 }
 

@@ -13,17 +13,18 @@ use chinwag_lab::search::run::{Faults, RunOutcome, Scenario, run, run_with};
 use chinwag_sim::__internals::base::choices::{Bytes, Recorder, Seeded};
 use chinwag_sim::__internals::base::minimise::Parts as _;
 use chinwag_sim::__internals::base::repeat::Twice;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::fault::swarm::odd_families;
 use chinwag_sim::__internals::fault::{FAMILIES, Plan};
 use chinwag_sim::fault::Fault;
 
-const SECOND: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 
-fn swarm(nodes: usize, seconds: u64) -> Scenario {
+fn swarm(nodes: usize, seconds: u32) -> Scenario {
     Scenario { nodes, span: seconds * SECOND, ..Scenario::default() }
 }
 
-fn with(nodes: usize, seconds: u64, plan: Plan) -> Scenario {
+fn with(nodes: usize, seconds: u32, plan: Plan) -> Scenario {
     Scenario { faults: Faults::These(plan), ..swarm(nodes, seconds) }
 }
 
@@ -53,7 +54,7 @@ fn two_hundred_seeds_of_the_odd_swarm_hold_and_reach_everything() {
 fn nodes_see_nobody_at_first_and_all_others_in_the_end() {
     let mut world = World::new(Setup::default(), Plan::default(), 1, Box::new(Seeded::new(1)));
     assert_eq!(world.sights(), 0);
-    world.run_until(10 * SECOND).expect("a calm network violates nothing");
+    world.run_until(SimTime::after(10 * SECOND)).expect("a calm network violates nothing");
     assert_eq!((world.sights(), world.unconverged()), (5 * 4, None));
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use chinwag_conformance::{Host, Story};
 use chinwag_sim::__internals::base::choices::{Choices, Seeded, Tape};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::node::Engine;
 
 use chinwag::{Runtime, Secret};
@@ -28,7 +29,7 @@ impl Virtual {
 
 impl Host for Virtual {
     fn runtime(&self) -> Arc<dyn Runtime> {
-        self.0.runtime(0)
+        self.0.runtime(HostId::new(0))
     }
 
     fn block_on(&self, story: Story<'_>) {
@@ -36,7 +37,7 @@ impl Host for Virtual {
     }
 
     fn addr(&self) -> SocketAddr {
-        self.0.addr(0)
+        self.0.addr(HostId::new(0))
     }
 
     fn secret(&self) -> Option<Secret> {

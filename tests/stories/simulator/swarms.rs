@@ -1,13 +1,15 @@
 //! A few seeds of the search that `chinwag-sim explore --level node` makes.
 
+use std::time::Duration;
+
 use chinwag_lab::search::args::parse_token;
 use chinwag_lab::search::explore::search;
 use chinwag_lab::search::run::{Faults, Level, Scenario, run};
 use chinwag_sim::__internals::base::repeat::Twice;
 
-const SECOND: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 
-fn swarm(seed: u64, seconds: u64) -> Scenario {
+fn swarm(seed: u64, seconds: u32) -> Scenario {
     Scenario { level: Level::Node, seed, span: seconds * SECOND, ..Scenario::default() }
 }
 
@@ -44,7 +46,7 @@ fn whatever_goes_wrong_for_encrypted_clusters_breaks_no_rule() {
             level: Level::Node,
             is_encrypted: true,
             faults,
-            span: 30_000_000_000,
+            span: 30 * SECOND,
             ..Scenario::default()
         };
         let found = search(&scenario, 0..3, 2, Twice::All, 1, &|_| {});

@@ -29,8 +29,9 @@ mod tests {
 
     #[test]
     fn who_is_joined_one_way_or_the_other_is_in_one_group() {
-        let joins = |a, b| [(0, 2), (4, 2), (3, 1)].contains(&(a, b));
-        assert_eq!(groups(&[0, 1, 2, 3, 4, 5], joins), [vec![0, 2, 4], vec![1, 3], vec![5]]);
+        let joins = |a: HostId, b: HostId| [(0, 2), (4, 2), (3, 1)].contains(&(a.get(), b.get()));
+        let expected = [&[0, 2, 4][..], &[1, 3], &[5]].map(HostId::each);
+        assert_eq!(groups(&HostId::each(&[0, 1, 2, 3, 4, 5]), joins), expected);
         assert_eq!(groups(&[], joins), Vec::<Vec<HostId>>::new());
     }
 }

@@ -13,16 +13,16 @@ use super::clocks::{Clocks, Receipt};
 use super::machine::{Machines, POLLS_MAX};
 use super::suspicions::Suspicions;
 
-fn member(node: HostId, epoch: u64, incarnation: u32, state: State) -> Member {
-    let addr = crate::protocol::host::first_addr(node);
-    let mut member = Member::new(id(node), Epoch::new(epoch), addr);
+fn member(node: u32, epoch: u64, incarnation: u32, state: State) -> Member {
+    let addr = crate::protocol::host::first_addr(HostId::new(node));
+    let mut member = Member::new(id(HostId::new(node)), Epoch::new(epoch), addr);
     member.incarnation = Incarnation::new(incarnation);
     member.state = state;
     member
 }
 
 fn caught(check: Check) -> &'static str {
-    check.map_or_else(|Violation { oracle, .. }| oracle, |()| "nothing")
+    check.map_or_else(|Violation { oracle, .. }| oracle.name(), |()| "nothing")
 }
 
 fn joined(incarnation: u32) -> Event {
@@ -41,11 +41,9 @@ fn deaths_without_a_long_enough_suspicion_are_caught() {
     let suspected = |epoch| Event::Suspected(member(1, epoch, 0, State::Suspect));
     let after = |events: &[(u64, Event)]| {
         let mut suspicions = Suspicions::new(&config, false);
-        caught(
-            events
-                .iter()
-                .try_for_each(|(at, event)| suspicions.event(0, Instant::from_nanos(*at), event)),
-        )
+        caught(events.iter().try_for_each(|(at, event)| {
+            suspicions.event(HostId::new(0), Instant::from_nanos(*at), event)
+        }))
     };
     let recovered = Event::Recovered(member(1, 5, 1, State::Alive));
     let learnt = Event::Joined(member(1, 5, 0, State::Suspect));
@@ -66,10 +64,10 @@ fn deaths_without_a_long_enough_suspicion_are_caught() {
 #[test]
 fn quarantine_is_caught_where_it_is_off() {
     let mut dead = member(1, 5, 0, State::Dead);
-    dead.death = Some(Death::new(Cause::Lossy, [id(1)]).into());
+    dead.death = Some(Death::new(Cause::Lossy, [id(HostId::new(1))]).into());
     let check = |quarantine, event: &Event| {
         let config = Config { quarantine, ..Config::lan() };
-        caught(Suspicions::new(&config, false).event(0, Instant::from_nanos(1), event))
+        caught(Suspicions::new(&config, false).event(HostId::new(0), Instant::from_nanos(1), event))
     };
     let begins = Event::Quarantined { cause: Cause::Lossy };
     let is_heard = Event::Died(dead);
@@ -82,10 +80,10 @@ fn clocks_that_run_back_ignore_causes_or_run_away_are_caught() {
     let at = |micros: u64| Timestamp::from_raw(micros << 12);
     let wall = |micros: u64| WallTime::from_nanos(micros * 1_000);
     let mut clocks = Clocks::new(2, 500_000);
-    assert_eq!(caught(clocks.sent(0, wall(1_000_000), at(1_000_000))), "nothing");
-    assert_eq!(caught(clocks.sent(0, wall(1_000_001), at(1_000_000))), "hlc_rises");
-    assert_eq!(caught(clocks.sent(0, wall(1_000_002), at(1_600_000))), "hlc_bound");
-    clocks.started(1, false);
+    assert_eq!(caught(clocks.sent(HostId::new(0), wall(1_000_000), at(1_000_000))), "nothing");
+    assert_eq!(caught(clocks.sent(HostId::new(0), wall(1_000_001), at(1_000_000))), "hlc_rises");
+    assert_eq!(caught(clocks.sent(HostId::new(0), wall(1_000_002), at(1_600_000))), "hlc_bound");
+    clocks.started(HostId::new(1), false);
     let receipt = |stamp, after, was_refused| Receipt {
         stamp: at(stamp),
         wall: wall(1_000_000),
@@ -93,11 +91,26 @@ fn clocks_that_run_back_ignore_causes_or_run_away_are_caught() {
         was_refused,
         was_dropped: false,
     };
-    assert_eq!(caught(clocks.received(1, &receipt(1_200_000, 1_200_000, false))), "nothing");
-    assert_eq!(caught(clocks.received(1, &receipt(1_300_000, 1_200_000, false))), "hlc_causality");
-    assert_eq!(caught(clocks.received(1, &receipt(1_300_000, 1_200_000, true))), "hlc_bound");
-    assert_eq!(caught(clocks.received(1, &receipt(1_600_000, 1_200_000, true))), "nothing");
-    assert_eq!(caught(clocks.received(1, &receipt(1_600_000, 1_600_000, false))), "hlc_bound");
+    assert_eq!(
+        caught(clocks.received(HostId::new(1), &receipt(1_200_000, 1_200_000, false))),
+        "nothing"
+    );
+    assert_eq!(
+        caught(clocks.received(HostId::new(1), &receipt(1_300_000, 1_200_000, false))),
+        "hlc_causality"
+    );
+    assert_eq!(
+        caught(clocks.received(HostId::new(1), &receipt(1_300_000, 1_200_000, true))),
+        "hlc_bound"
+    );
+    assert_eq!(
+        caught(clocks.received(HostId::new(1), &receipt(1_600_000, 1_200_000, true))),
+        "nothing"
+    );
+    assert_eq!(
+        caught(clocks.received(HostId::new(1), &receipt(1_600_000, 1_600_000, false))),
+        "hlc_bound"
+    );
 }
 
 #[test]
@@ -105,38 +118,45 @@ fn machines_that_never_rest_talk_too_long_or_shed_are_caught() {
     let now = Instant::from_nanos(5_000_000_000);
     let later = Instant::from_nanos(5_000_000_001);
     let mut machines = Machines::new(1, 1_400);
-    assert_eq!(caught(machines.fired(0, now, Some(later))), "nothing");
-    let busy = (0..20).try_for_each(|_| machines.fired(0, now, Some(now)));
+    assert_eq!(caught(machines.fired(HostId::new(0), now, Some(later))), "nothing");
+    let busy = (0..20).try_for_each(|_| machines.fired(HostId::new(0), now, Some(now)));
     assert_eq!(caught(busy), "poll_contract");
     let mut machines = Machines::new(1, 1_400);
-    let often =
-        (0..10_000).try_for_each(|nanos| machines.fired(0, Instant::from_nanos(nanos), None));
+    let often = (0..10_000)
+        .try_for_each(|nanos| machines.fired(HostId::new(0), Instant::from_nanos(nanos), None));
     assert_eq!(caught(often), "poll_contract");
-    assert_eq!(caught(machines.fired_early(0, (Some(later), 1), (Some(later), 1), 0)), "nothing");
     assert_eq!(
-        caught(machines.fired_early(0, (Some(later), 1), (Some(now), 1), 0)),
+        caught(machines.fired_early(HostId::new(0), (Some(later), 1), (Some(later), 1), 0)),
+        "nothing"
+    );
+    assert_eq!(
+        caught(machines.fired_early(HostId::new(0), (Some(later), 1), (Some(now), 1), 0)),
         "poll_contract"
     );
     assert_eq!(
-        caught(machines.fired_early(0, (Some(later), 1), (Some(later), 2), 0)),
+        caught(machines.fired_early(HostId::new(0), (Some(later), 1), (Some(later), 2), 0)),
         "poll_contract"
     );
     assert_eq!(
-        caught(machines.fired_early(0, (Some(later), 1), (Some(later), 1), 1)),
+        caught(machines.fired_early(HostId::new(0), (Some(later), 1), (Some(later), 1), 1)),
         "poll_contract"
     );
-    assert_eq!(caught(machines.drained(0, POLLS_MAX + 1)), "poll_contract");
-    assert_eq!(caught(machines.sent(0, now, Plane::Datagram, 1_400)), "nothing");
-    assert_eq!(caught(machines.sent(0, now, Plane::Datagram, 1_401)), "mtu");
-    assert_eq!(caught(machines.sent(0, now, Plane::Stream, 32_769)), "mtu");
-    let flood = (0..10_000).try_for_each(|_| machines.sent(0, now, Plane::Datagram, 100));
+    assert_eq!(caught(machines.drained(HostId::new(0), POLLS_MAX + 1)), "poll_contract");
+    assert_eq!(caught(machines.sent(HostId::new(0), now, Plane::Datagram, 1_400)), "nothing");
+    assert_eq!(caught(machines.sent(HostId::new(0), now, Plane::Datagram, 1_401)), "mtu");
+    assert_eq!(caught(machines.sent(HostId::new(0), now, Plane::Stream, 32_769)), "mtu");
+    let flood =
+        (0..10_000).try_for_each(|_| machines.sent(HostId::new(0), now, Plane::Datagram, 100));
     assert_eq!(caught(flood), "resources");
     assert_eq!(
-        (caught(machines.is_aware(0, 8, 8)), caught(machines.is_aware(0, 9, 8))),
+        (
+            caught(machines.is_aware(HostId::new(0), 8, 8)),
+            caught(machines.is_aware(HostId::new(0), 9, 8))
+        ),
         ("nothing", "awareness")
     );
-    assert_eq!(caught(machines.counted(0, &Stats::default())), "nothing");
+    assert_eq!(caught(machines.counted(HostId::new(0), &Stats::default())), "nothing");
     let mut shed = Stats::default();
     shed.events_shed = 1;
-    assert_eq!(caught(machines.counted(0, &shed)), "resources");
+    assert_eq!(caught(machines.counted(HostId::new(0), &shed)), "resources");
 }

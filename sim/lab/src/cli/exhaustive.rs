@@ -2,6 +2,7 @@
 
 use anstream::{eprintln, println};
 use chinwag_lab::experiments::exhaustive::{ClusterFindings, INVARIANTS, Search, replay, search};
+use chinwag_sim::__internals::checker::Oracle;
 use clap::Args;
 use serde_json::json;
 
@@ -116,7 +117,7 @@ fn show(wanted: &Search, found: &ClusterFindings, wall_s: f64) {
 
     match &found.failure {
         None => {
-            println!("  held in every state: {}", INVARIANTS.join(", "));
+            println!("  held in every state: {}", INVARIANTS.map(Oracle::name).join(", "));
             println!("  healed, of the states at the full depth: {healed}");
         }
         Some(failure) => {

@@ -127,20 +127,20 @@ pub struct ClusterFindings {
 }
 
 /// The names of the invariants that are checked in every state.
-pub const INVARIANTS: [&str; 13] = [
-    "incarnation_lattice",
-    "no_forged_incarnation",
-    "self_is_alive",
-    "own_life",
-    "owners_word",
-    "suspicion_time",
-    "no_resurrection",
-    "event_order",
-    "events_fold",
-    "poll_contract",
-    "mtu",
-    "resources",
-    "awareness",
+pub const INVARIANTS: [Oracle; 13] = [
+    Oracle::IncarnationLattice,
+    Oracle::NoForgedIncarnation,
+    Oracle::SelfIsAlive,
+    Oracle::OwnLife,
+    Oracle::OwnersWord,
+    Oracle::SuspicionTime,
+    Oracle::NoResurrection,
+    Oracle::EventOrder,
+    Oracle::EventsFold,
+    Oracle::PollContract,
+    Oracle::Mtu,
+    Oracle::Resources,
+    Oracle::Awareness,
 ];
 
 /// Explores every order of steps breadth first, until the depth, the state limit or a violation.

@@ -257,7 +257,7 @@ mod tests {
     fn s4_16_members_with_bad_links_go_out_and_stay_out() {
         for (name, link) in LINKS {
             let report = measure(&Config::lan(), (12, 1), link, SPAN, 1);
-            let is_out = report.out.len() == 1 && report.out[0] <= nanos(Duration::from_secs(15));
+            let is_out = report.out.len() == 1 && report.out[0] <= Duration::from_secs(15);
             assert!(is_out, "{name}: {report:?}");
             assert_eq!(report.returns, usize::from(link == Link::Cut), "{name}: {report:?}");
             assert_eq!((report.back.len(), report.well_dead), (1, 0), "{name}: {report:?}");

@@ -71,30 +71,32 @@ mod tests {
 
     #[test]
     fn calls_are_undisturbed_once_all_faults_are_over_for_long_enough() {
-        let recovers = nanos(RECOVERS_WITHIN);
+        let recovers = RECOVERS_WITHIN;
+        let at = SimTime::from_nanos;
         let of = |fault, until| Timed { at: SimTime::ZERO, until, fault };
-        let cut = of(Fault::Cut { from: vec![0], to: vec![1], one_way: false }, 10);
-        let pause = of(Fault::FullPause(1), 20);
+        let cut =
+            of(Fault::Cut { from: vec![0], to: vec![1], one_way: false }, SimTime::from_nanos(10));
+        let pause = of(Fault::FullPause(1), SimTime::from_nanos(20));
         let mut clear = Clear::default();
-        assert_eq!(clear.since(), Some(0));
-        clear.begin(5, &cut);
-        clear.begin(6, &pause);
-        clear.end(10, &cut);
+        assert_eq!(clear.since(), Some(SimTime::ZERO));
+        clear.begin(SimTime::from_nanos(5), &cut);
+        clear.begin(SimTime::from_nanos(6), &pause);
+        clear.end(SimTime::from_nanos(10), &cut);
         assert_eq!(clear.since(), None);
-        clear.end(20, &pause);
-        assert_eq!(clear.since(), Some(20 + recovers));
-        clear.begin(30, &of(Fault::Leave(1), u64::MAX));
-        clear.begin(40, &of(Fault::IoBlock(2), u64::MAX));
-        assert_eq!(clear.since(), Some(40 + recovers));
+        clear.end(SimTime::from_nanos(20), &pause);
+        assert_eq!(clear.since(), Some(at(20) + recovers));
+        clear.begin(SimTime::from_nanos(30), &of(Fault::Leave(1), SimTime::NEVER));
+        clear.begin(SimTime::from_nanos(40), &of(Fault::IoBlock(2), SimTime::NEVER));
+        assert_eq!(clear.since(), Some(at(40) + recovers));
         clear.begin(
-            50,
+            SimTime::from_nanos(50),
             &of(
                 Fault::Link {
                     from: vec![],
                     to: vec![],
                     quality: chinwag_sim::fault::Quality::default(),
                 },
-                u64::MAX,
+                SimTime::NEVER,
             ),
         );
         assert_eq!(clear.since(), None);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, Status};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
 
 use super::{Ledger, Pieces};
@@ -13,27 +14,27 @@ fn caught(story: impl FnOnce(&Ledger)) -> Option<&'static str> {
     story(&ledger);
     ledger
         .check()
-        .and_then(|()| ledger.is_quiet(&[0, 1, 2]))
+        .and_then(|()| ledger.is_quiet(&HostId::each(&[0, 1, 2])))
         .err()
-        .map(|violation| violation.oracle)
+        .map(|violation| violation.oracle.name())
 }
 
 #[test]
 fn sound_calls_pass() {
     let found = caught(|ledger| {
-        let answered = ledger.begin(0, 1);
-        drop(ledger.runs(answered.id, 1, true));
+        let answered = ledger.begin(HostId::new(0), HostId::new(1));
+        drop(ledger.runs(answered.id, HostId::new(1), true));
         answered.is_in_time(Instant::ZERO, Instant::ZERO, false);
         answered.ends(Ok(()));
-        ledger.begin(0, 1).ends(Err(&Status::new(Code::Unavailable, "")));
-        let lost = ledger.begin(1, 0);
-        drop(ledger.runs(lost.id, 0, true));
+        ledger.begin(HostId::new(0), HostId::new(1)).ends(Err(&Status::new(Code::Unavailable, "")));
+        let lost = ledger.begin(HostId::new(1), HostId::new(0));
+        drop(ledger.runs(lost.id, HostId::new(0), true));
         lost.ends(Err(&Status::new(Code::ConnectionLost, "")));
-        let dropped = ledger.begin(1, 0);
+        let dropped = ledger.begin(HostId::new(1), HostId::new(0));
         let id = dropped.id;
         drop(dropped);
-        drop(ledger.runs(id, 0, true));
-        drop(ledger.begin(2, 0));
+        drop(ledger.runs(id, HostId::new(0), true));
+        drop(ledger.begin(HostId::new(2), HostId::new(0)));
         let mut pieces = Pieces::new(ledger, 5, 2);
         (0..2).for_each(|number| pieces.takes(5, number, true));
         pieces.are_all();
@@ -46,36 +47,42 @@ fn sound_calls_pass() {
 #[test]
 fn what_is_unsound_is_caught() {
     let twice = caught(|ledger| {
-        let call = ledger.begin(0, 1);
-        drop(ledger.runs(call.id, 1, true));
-        drop(ledger.runs(call.id, 1, true));
+        let call = ledger.begin(HostId::new(0), HostId::new(1));
+        drop(ledger.runs(call.id, HostId::new(1), true));
+        drop(ledger.runs(call.id, HostId::new(1), true));
     });
     assert_eq!(twice, Some("rpc_once"));
-    let elsewhere = caught(|ledger| drop(ledger.runs(ledger.begin(0, 1).id, 2, true)));
+    let elsewhere = caught(|ledger| {
+        drop(ledger.runs(ledger.begin(HostId::new(0), HostId::new(1)).id, HostId::new(2), true))
+    });
     assert_eq!(elsewhere, Some("rpc_once"));
-    assert_eq!(caught(|ledger| drop(ledger.runs(7, 2, true))), Some("rpc_once"), "made by nobody");
-    let unanswered = caught(|ledger| ledger.begin(0, 1).ends(Ok(())));
+    assert_eq!(
+        caught(|ledger| drop(ledger.runs(7, HostId::new(2), true))),
+        Some("rpc_once"),
+        "made by nobody"
+    );
+    let unanswered = caught(|ledger| ledger.begin(HostId::new(0), HostId::new(1)).ends(Ok(())));
     assert_eq!(unanswered, Some("rpc_never_ran"));
     let lied = caught(|ledger| {
-        let call = ledger.begin(0, 1);
-        drop(ledger.runs(call.id, 1, true));
+        let call = ledger.begin(HostId::new(0), HostId::new(1));
+        drop(ledger.runs(call.id, HostId::new(1), true));
         call.ends(Err(&Status::never_ran(Code::Overloaded, "")));
     });
     assert_eq!(lied, Some("rpc_never_ran"));
     let lied_ahead = caught(|ledger| {
-        let call = ledger.begin(0, 1);
+        let call = ledger.begin(HostId::new(0), HostId::new(1));
         let id = call.id;
         call.ends(Err(&Status::unsent(Code::Unavailable, "")));
-        drop(ledger.runs(id, 1, true));
+        drop(ledger.runs(id, HostId::new(1), true));
     });
     assert_eq!(lied_ahead, Some("rpc_never_ran"));
     let removed = caught(|ledger| {
-        let call = ledger.begin(0, 1);
-        drop(ledger.runs(call.id, 1, false));
+        let call = ledger.begin(HostId::new(0), HostId::new(1));
+        drop(ledger.runs(call.id, HostId::new(1), false));
     });
     assert_eq!(removed, Some("rpc_removed"));
     let late = caught(|ledger| {
-        let call = ledger.begin(0, 1);
+        let call = ledger.begin(HostId::new(0), HostId::new(1));
         call.is_in_time(
             Instant::ZERO + Duration::from_secs(2),
             Instant::ZERO + Duration::from_secs(1),
@@ -83,11 +90,11 @@ fn what_is_unsound_is_caught() {
         );
     });
     assert_eq!(late, Some("rpc_deadline"));
-    let pending = caught(|ledger| std::mem::forget(ledger.begin(0, 1)));
+    let pending = caught(|ledger| std::mem::forget(ledger.begin(HostId::new(0), HostId::new(1))));
     assert_eq!(pending, Some("rpc_pending"));
     let leaked = caught(|ledger| {
-        let call = ledger.begin(0, 1);
-        std::mem::forget(ledger.runs(call.id, 1, true));
+        let call = ledger.begin(HostId::new(0), HostId::new(1));
+        std::mem::forget(ledger.runs(call.id, HostId::new(1), true));
     });
     assert_eq!(leaked, Some("rpc_handlers"));
 }
@@ -129,9 +136,11 @@ fn watched(
     let mut seconds = 0..30;
     let found = seconds.find_map(|second| {
         story(&ledger, second);
-        ledger.watch(second * SECOND, clear_since, |host| host != 9).err()
+        ledger
+            .watch(SimTime::after(Duration::from_secs(second)), clear_since, |host| host.get() != 9)
+            .err()
     });
-    found.map(|violation| violation.oracle)
+    found.map(|violation| violation.oracle.name())
 }
 
 #[test]
@@ -141,27 +150,27 @@ fn a_call_that_does_not_move_is_caught_unless_something_disturbs_it() {
         kept.clear();
         let mut begin = |ledger: &Ledger, second| {
             if second == 0 {
-                kept.push(ledger.begin(from, 1));
+                kept.push(ledger.begin(from, HostId::new(1)));
             }
         };
         (
-            watched(Some(0), &mut begin),
+            watched(Some(SimTime::ZERO), &mut begin),
             watched(None, &mut begin),
-            watched(Some(25 * SECOND), &mut begin),
+            watched(Some(SimTime::after(25 * SECOND)), &mut begin),
         )
     };
-    assert_eq!(stands(0), (Some("progress"), None, None));
+    assert_eq!(stands(HostId::new(0)), (Some("progress"), None, None));
     // Host 9 is unhealthy, so its calls need not make progress.
-    assert_eq!(stands(9), (None, None, None));
+    assert_eq!(stands(HostId::new(9)), (None, None, None));
 }
 
 #[test]
 fn a_call_that_moves_ends_or_is_not_polled_is_not_caught() {
     let mut calls = Vec::new();
     let mut pieces = None;
-    let moves = watched(Some(0), |ledger, second| {
+    let moves = watched(Some(SimTime::ZERO), |ledger, second| {
         if second == 0 {
-            calls.push(ledger.begin(0, 1));
+            calls.push(ledger.begin(HostId::new(0), HostId::new(1)));
             pieces = Some(Pieces::new(ledger, calls[0].id, 100));
         }
         if second % 5 == 0 {
@@ -171,17 +180,17 @@ fn a_call_that_moves_ends_or_is_not_polled_is_not_caught() {
     });
     assert_eq!(moves, None);
     calls.clear();
-    let ends = watched(Some(0), |ledger, second| match second {
-        0 => calls.push(ledger.begin(0, 1)),
+    let ends = watched(Some(SimTime::ZERO), |ledger, second| match second {
+        0 => calls.push(ledger.begin(HostId::new(0), HostId::new(1))),
         5 => calls.clear(),
         _ => {}
     });
     assert_eq!(ends, None);
     let is_held = |polled_again_at| {
         let mut held = Vec::new();
-        watched(Some(0), |ledger, second| {
+        watched(Some(SimTime::ZERO), |ledger, second| {
             if second == 0 {
-                held.push(ledger.begin(0, 1));
+                held.push(ledger.begin(HostId::new(0), HostId::new(1)));
                 held[0].is_polled(false);
             } else if second == polled_again_at {
                 held[0].is_polled(true);
@@ -195,9 +204,9 @@ fn a_call_that_moves_ends_or_is_not_polled_is_not_caught() {
 fn a_call_reaches_a_run_that_its_caller_has_held_since_it_was_begun() {
     let reaches = |before: &[Option<u64>], since: &[Option<u64>], epoch| {
         caught(|ledger| {
-            before.iter().for_each(|&epoch| ledger.holds(0, 1, epoch));
-            let call = ledger.begin(0, 1);
-            since.iter().for_each(|&epoch| ledger.holds(0, 1, epoch));
+            before.iter().for_each(|&epoch| ledger.holds(HostId::new(0), HostId::new(1), epoch));
+            let call = ledger.begin(HostId::new(0), HostId::new(1));
+            since.iter().for_each(|&epoch| ledger.holds(HostId::new(0), HostId::new(1), epoch));
             ledger.reaches(call.id, epoch);
         })
     };
@@ -210,13 +219,13 @@ fn a_call_reaches_a_run_that_its_caller_has_held_since_it_was_begun() {
     // reach it.
     let moves = |starts_anew: bool| {
         caught(|ledger| {
-            ledger.holds(1, 1, Some(5));
-            ledger.holds(0, 1, Some(5));
+            ledger.holds(HostId::new(1), HostId::new(1), Some(5));
+            ledger.holds(HostId::new(0), HostId::new(1), Some(5));
             if starts_anew {
-                ledger.leaves(1, None);
+                ledger.leaves(HostId::new(1), None);
             }
-            ledger.holds(1, 1, Some(6));
-            let call = ledger.begin(0, 1);
+            ledger.holds(HostId::new(1), HostId::new(1), Some(6));
+            let call = ledger.begin(HostId::new(0), HostId::new(1));
             ledger.reaches(call.id, 6);
         })
     };
@@ -232,15 +241,21 @@ fn a_call_to_a_leaver_is_not_lost_before_its_time() {
     let lost_at = |lost_at, clear_since| {
         watched(clear_since, |ledger, second| {
             if second == 2 {
-                ledger.leaves(1, Some(2 * SECOND));
+                ledger.leaves(HostId::new(1), Some(SimTime::after(2 * SECOND)));
             }
             if second == lost_at {
-                ledger.begin(0, 1).ends(Err(&Status::new(Code::ConnectionLost, "")));
+                ledger
+                    .begin(HostId::new(0), HostId::new(1))
+                    .ends(Err(&Status::new(Code::ConnectionLost, "")));
             }
         })
     };
-    assert_eq!(lost_at(1, Some(0)), None);
-    assert_eq!(lost_at(3, Some(0)), Some("leave"));
+    assert_eq!(lost_at(1, Some(SimTime::ZERO)), None);
+    assert_eq!(lost_at(3, Some(SimTime::ZERO)), Some("leave"));
     assert_eq!(lost_at(3, None), None);
-    assert_eq!(lost_at(8, Some(7 * SECOND)), None, "a fault was there when it began to leave");
+    assert_eq!(
+        lost_at(8, Some(SimTime::after(7 * SECOND))),
+        None,
+        "a fault was there when it began to leave"
+    );
 }

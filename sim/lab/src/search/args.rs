@@ -208,19 +208,30 @@ mod tests {
 
     #[test]
     fn faults_are_read() {
-        let second = 1_000_000_000;
+        let second = Duration::from_secs(1);
         assert_eq!(
             stops("1,2@10s+5s", 5, Fault::FullPause),
             Ok(vec![
-                Timed { at: 10 * second, until: 15 * second, fault: Fault::FullPause(1) },
-                Timed { at: 10 * second, until: 15 * second, fault: Fault::FullPause(2) },
+                Timed {
+                    at: SimTime::after(10 * second),
+                    until: SimTime::after(15 * second),
+                    fault: Fault::FullPause(1)
+                },
+                Timed {
+                    at: SimTime::after(10 * second),
+                    until: SimTime::after(15 * second),
+                    fault: Fault::FullPause(2)
+                },
             ])
         );
-        assert_eq!(stops("0@1s", 5, Fault::FullPause).map(|faults| faults[0].until), Ok(u64::MAX));
+        assert_eq!(
+            stops("0@1s", 5, Fault::FullPause).map(|faults| faults[0].until),
+            Ok(SimTime::NEVER)
+        );
         let cut = Fault::Cut { from: vec![0, 1], to: vec![2, 3, 4], one_way: false };
         assert_eq!(
             partition("0,1|2-4@1s+1s", 5),
-            Ok(Timed { at: second, until: 2 * second, fault: cut })
+            Ok(Timed { at: SimTime::after(second), until: SimTime::after(2 * second), fault: cut })
         );
         for text in ["0", "0@", "0@1s+", "9@1s"] {
             assert!(stops(text, 5, Fault::FullPause).is_err(), "{text}");

@@ -188,7 +188,9 @@ mod tests {
                 let setup = Setup { config: config.clone(), ..Setup::default() };
                 let choices = Box::new(Seeded::new(seed));
                 let mut world = World::new(setup, Plan::default(), seed, choices);
-                world.run_until(nanos(Duration::from_secs(5))).expect("nothing goes wrong");
+                world
+                    .run_until(SimTime::after(Duration::from_secs(5)))
+                    .expect("nothing goes wrong");
                 let outcome = check(&mut world, &config, seed);
                 outcome.is_err_and(|violation| violation.oracle == Oracle::Detection)
             };

@@ -339,16 +339,20 @@ mod tests {
     fn a_line_is_an_object_with_time_node_and_kind() {
         let records = [
             Record {
-                at: 1_500_000_250,
-                node: Some(2),
-                what: RecordKind::Arrive { peer: 0, id: 7 },
+                at: SimTime::from_nanos(1_500_000_250),
+                node: Some(HostId::new(2)),
+                what: RecordKind::Arrive { peer: HostId::new(0), id: 7 },
             },
-            Record { at: 2_000_000_000, node: None, what: RecordKind::End { fault: 3 } },
             Record {
-                at: 3_000_000_000,
-                node: Some(1),
+                at: SimTime::from_nanos(2_000_000_000),
+                node: None,
+                what: RecordKind::End { fault: 3 },
+            },
+            Record {
+                at: SimTime::from_nanos(3_000_000_000),
+                node: Some(HostId::new(1)),
                 what: RecordKind::View {
-                    peer: 0,
+                    peer: HostId::new(0),
                     state: Belief::Suspect,
                     epoch: 5,
                     incarnation: 1,
@@ -373,10 +377,10 @@ mod tests {
     #[test]
     fn nothing_is_kept_nor_asked_for_when_off() {
         let mut trace = Trace::new(false);
-        trace.record(1, 0, || unreachable!("not asked"));
+        trace.record(SimTime::from_nanos(1), HostId::new(0), || unreachable!("not asked"));
         assert!(trace.into_records().is_empty());
         let mut trace = Trace::new(true);
-        trace.record(1, None, || RecordKind::Note { text: "kept".into() });
+        trace.record(SimTime::from_nanos(1), None, || RecordKind::Note { text: "kept".into() });
         assert_eq!(trace.into_records().len(), 1);
     }
 }

@@ -197,14 +197,14 @@ mod tests {
     use crate::base::time::SimTime;
     use crate::base::trace::frames::{Kind, words};
 
-    fn record(at: SimTime, node: HostId, what: RecordKind) -> Record {
-        Record { at: at * 1_000, node: Some(node), what }
+    fn record(micros: u64, node: u32, what: RecordKind) -> Record {
+        Record { at: SimTime::from_nanos(micros * 1_000), node: Some(HostId::new(node)), what }
     }
 
     #[test]
     fn payloads_lives_and_faults_are_put_together() {
         let send = |id| RecordKind::Send {
-            peer: 1,
+            peer: HostId::new(1),
             id,
             way: Way::Datagram,
             len: 90,
@@ -215,8 +215,8 @@ mod tests {
         let begin = RecordKind::Begin {
             fault: 4,
             family: "partition".into(),
-            from: vec![0],
-            to: vec![1],
+            from: vec![HostId::new(0)],
+            to: vec![HostId::new(1)],
             text: "cut".into(),
         };
         let records = [
@@ -224,9 +224,9 @@ mod tests {
             record(1, 0, send(1)),
             record(2, 0, send(2)),
             record(2, 0, begin),
-            record(2, 0, RecordKind::Drop { peer: 1, id: 2, why: "loss".into() }),
-            record(3, 1, RecordKind::Arrive { peer: 0, id: 1 }),
-            record(5, 1, RecordKind::Arrive { peer: 0, id: 1 }),
+            record(2, 0, RecordKind::Drop { peer: HostId::new(1), id: 2, why: "loss".into() }),
+            record(3, 1, RecordKind::Arrive { peer: HostId::new(0), id: 1 }),
+            record(5, 1, RecordKind::Arrive { peer: HostId::new(0), id: 1 }),
             record(6, 0, RecordKind::End { fault: 4 }),
             record(7, 0, RecordKind::Stop { why: "crash".into() }),
         ];
@@ -245,13 +245,13 @@ mod tests {
             frame: kind,
             method: Some(method.into()),
             call: Some(9),
-            caller: Some(0),
+            caller: Some(HostId::new(0)),
             connection: 4,
             error: error.map(Into::into),
             len: 3,
         };
         let send = |frames: Vec<Frame>| RecordKind::Send {
-            peer: 1,
+            peer: HostId::new(1),
             id: 1,
             way: Way::Stream,
             len: 90,

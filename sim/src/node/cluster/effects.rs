@@ -144,7 +144,7 @@ impl Cluster {
 
         match *fault {
             Fault::Leave(host) => {
-                self.restart_after_fault(HostId::new(host), number, Return::default())
+                self.restart_after_fault(HostId::new(host), number, Return::default());
             }
             Fault::FullPause(node) | Fault::Suspend { node, .. }
                 if !self.engine.is_paused(HostId::new(node)) =>

@@ -8,9 +8,9 @@ fn link(quality: Quality) -> Fault {
 }
 
 async fn dial(engine: &Engine) -> Result<Box<dyn Stream>, ErrorKind> {
-    let mut to = engine.addr(1);
+    let mut to = engine.addr(HostId::new(1));
     to.set_port(80);
-    engine.runtime(0).connect(to).await.map_err(|error| error.kind())
+    engine.runtime(HostId::new(0)).connect(to).await.map_err(|error| error.kind())
 }
 
 async fn hear(socket: &mut dyn UdpSocket) -> (Vec<u8>, std::net::SocketAddr) {
@@ -20,9 +20,9 @@ async fn hear(socket: &mut dyn UdpSocket) -> (Vec<u8>, std::net::SocketAddr) {
 }
 
 async fn listens(engine: &Engine) -> Box<dyn chinwag::runtime::Listener> {
-    let mut at = engine.addr(1);
+    let mut at = engine.addr(HostId::new(1));
     at.set_port(80);
-    engine.runtime(1).listen(at).await.expect("a free port")
+    engine.runtime(HostId::new(1)).listen(at).await.expect("a free port")
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_dial_whose_opening_is_lost_waits_and_one_over_a_closed_plane_too() {
 fn a_proxy_accepts_for_who_is_down_and_resets_what_is_spoken_to() {
     let engine = engine(2);
     engine.run(async {
-        engine.kill(1, false);
+        engine.kill(HostId::new(1), false);
         engine.begin_fault(0, &link(Quality { proxy: true, ..Quality::default() }));
         let mut stream = dial(&engine).await.expect("accepted, and nobody is there");
         write(&mut *stream, b"anybody?").await.expect("there is room");
@@ -88,9 +88,9 @@ fn a_proxy_accepts_for_who_is_down_and_resets_what_is_spoken_to() {
 fn names_are_answered_oddly_and_to_one_host_alone() {
     let engine = engine(3);
     engine.run(async {
-        (0..3).for_each(|host| engine.set_name(&format!("node{host}"), host));
+        (0..3).for_each(|host| engine.set_name(&format!("node{host}"), HostId::new(host)));
         let look_up = async |host: u32, name: u32| {
-            let found = engine.runtime(host).lookup(&format!("node{name}:7")).await;
+            let found = engine.runtime(HostId::new(host)).lookup(&format!("node{name}:7")).await;
             found.map(|addrs| addrs.iter().map(|addr| engine.owner(*addr)).collect::<Vec<_>>())
         };
         let odd = |answers| Fault::Names { node: 0, answers };
@@ -113,7 +113,7 @@ fn names_are_answered_oddly_and_to_one_host_alone() {
         assert_ne!(look_up(0, 1).await.ok(), look_up(0, 1).await.ok());
         engine.end_fault(0, &odd(Answers::Changing));
         engine.begin_fault(0, &odd(Answers::Never));
-        let runtime = engine.runtime(0);
+        let runtime = engine.runtime(HostId::new(0));
         let mut never = runtime.lookup("node1:7");
         let mut is_answered = || poll_with(Waker::noop(), |cx| never.as_mut().poll(cx)).is_ready();
         assert!(!is_answered());
@@ -170,7 +170,7 @@ fn a_suspended_host_sleeps_on_by_its_own_clock() {
     let engine = engine(2);
     engine.run(async {
         let suspend = Fault::Suspend { node: 0, wall_stops: false };
-        let runtime = engine.runtime(0);
+        let runtime = engine.runtime(HostId::new(0));
         let asleep = spawn(&*runtime, {
             let runtime = runtime.clone();
             async move { sleep_until(&*runtime, runtime.now().mono + Duration::from_secs(3)).await }

@@ -3,18 +3,22 @@
 mod node;
 mod protocol;
 
+use std::time::Duration;
+
 use chinwag_lab::checker::mutant::{Defect, Mutant};
 use chinwag_lab::checker::watched_by;
 use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run};
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
 use chinwag_sim::__internals::fault::{FAMILIES, ODD_FAMILIES, Plan};
 use chinwag_sim::fault::Fault;
 
-const SECOND: u64 = 1_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 
 /// A description, the defect, the second at which it begins on node 1 (`None` for all nodes from
 /// the start), and the oracle that must catch it.
-type Case = (&'static str, Defect, Option<u64>, &'static str);
+type Case = (&'static str, Defect, Option<u32>, &'static str);
 
 /// The cases that both levels run.
 const COMMON_CASES: &[Case] = &[
@@ -57,7 +61,7 @@ const COMMON_CASES: &[Case] = &[
 struct SetUp {
     level: Level,
     nodes: usize,
-    seconds: u64,
+    seconds: u32,
     /// Returns the faults for a run with that defect, or with none.
     plan: fn(Option<Mutant>) -> Plan,
     /// The cases that this level runs besides the common ones.
@@ -85,10 +89,13 @@ impl SetUp {
     fn assert_all_are_caught(&self) {
         let mut wrong = Vec::new();
         for &(words, defect, from, oracle) in self.cases() {
-            let mutant =
-                Mutant { defect, node: from.map(|_| 1), since: from.unwrap_or(0) * SECOND };
+            let mutant = Mutant {
+                defect,
+                node: from.map(|_| HostId::new(1)),
+                since: SimTime::after(from.unwrap_or(0) * SECOND),
+            };
             let failure = self.run(Some(mutant)).failure;
-            if failure.as_ref().is_none_or(|failure| failure.violation.oracle != oracle) {
+            if failure.as_ref().is_none_or(|failure| failure.violation.oracle.name() != oracle) {
                 wrong.push(format!("{words}, expected {oracle}: {failure:?}"));
             }
         }
@@ -136,7 +143,10 @@ fn every_family_is_watched_by_oracles_that_can_fail() {
         let oracles = watched_by(family);
         assert!(!oracles.is_empty(), "nothing watches {family}");
         for oracle in oracles {
-            assert!(proven.contains(oracle), "{family}: no mutant shows that {oracle} can fail");
+            assert!(
+                proven.contains(&oracle.name()),
+                "{family}: no mutant shows that {oracle} can fail"
+            );
         }
     }
 }

@@ -52,7 +52,7 @@ fn plan(mutant: Option<Mutant>) -> Plan {
         return plan.with(secs(10), secs(20), impostor);
     }
     match mutant {
-        Some(Mutant { defect: Defect::Deaf, since, .. }) if since < 40 * SECOND => plan,
+        Some(Mutant { defect: Defect::Deaf, since, .. }) if since.elapsed() < 40 * SECOND => plan,
         // With the crash, this defect would be right to report that node dead.
         Some(Mutant { defect: Defect::TrustsRefusals, .. }) => plan.with(secs(20), secs(18), cut),
         _ => plan.with(secs(20), secs(18), cut).with(secs(20), secs(12), crash),

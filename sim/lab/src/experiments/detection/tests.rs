@@ -26,9 +26,9 @@ fn a_vanished_host_is_known_as_soon_as_promised() {
         let (p50, p99) = promised(name);
         let times = known_after(&config, 16, Ends { members: 24, ..Ends::default() }, 7);
         let interval = config.probe_interval.as_secs_f64();
-        let median = seconds(times[times.len() / 2]);
+        let median = times[times.len() / 2].as_secs_f64();
         assert!((median - p50).abs() < interval / 2.0, "{name}: {median} s, and not {p50} s");
-        let longest = seconds(*times.last().expect("24"));
+        let longest = times.last().expect("24").as_secs_f64();
         assert!(longest < p99 + interval / 4.0, "{name}: {longest} s, and not {p99} s");
     }
 }
@@ -50,7 +50,7 @@ fn killed_processes_are_known_to_all_at_once_also_if_there_are_several() {
         let ends = Ends { members: 4, at_once, are_killed: true, known_to_all: true };
         let times = known_after(&preset("lan"), 16, ends, 7);
         assert_eq!(times.len(), 4);
-        let longest = seconds(*times.last().expect("4"));
+        let longest = times.last().expect("4").as_secs_f64();
         assert!(longest < 0.1, "{at_once} at once: {longest} s");
     }
 }
@@ -69,7 +69,7 @@ fn a_node_at_rest_sends_what_the_table_says_at_most() {
 fn many_hosts_that_vanish_together_are_known_nearly_as_soon_as_one() {
     let [one, many] = [1, 10].map(|at_once| {
         let ends = Ends { members: 10, at_once, ..Ends::default() };
-        seconds(*known_after(&preset("lan"), 200, ends, 7).last().expect("10"))
+        known_after(&preset("lan"), 200, ends, 7).last().expect("10").as_secs_f64()
     });
     assert!(many <= 1.2 * one, "{many} s, and {one} s for one");
 }

@@ -1,6 +1,8 @@
 //! What a search finds, and that it finds something.
 
 use chinwag_sim::__internals::base::choices::Seeded;
+use chinwag_sim::__internals::base::host::HostId;
+use chinwag_sim::__internals::base::time::SimTime;
 
 use super::*;
 use crate::checker::mutant::Defect;
@@ -52,7 +54,7 @@ fn a_defect_is_found_by_the_shortest_order_and_replayed() {
         let mutant = Some(Mutant { defect, node: None, since: SimTime::ZERO });
         let broken = Search { nodes: 2, depth: 12, heals: false, mutant, ..Search::default() };
         let failure = search(&broken).failure.expect("found");
-        assert_eq!(failure.violation.oracle, oracle, "{defect:?}: {failure:?}");
+        assert_eq!(failure.violation.oracle.name(), oracle, "{defect:?}: {failure:?}");
         let (lines, replayed) = replay(&broken, &failure.order);
         assert_eq!(replayed, Err(failure.violation), "{lines:?}");
         let shorter = Search { depth: failure.order.len() - 1, ..broken };
@@ -63,8 +65,11 @@ fn a_defect_is_found_by_the_shortest_order_and_replayed() {
 #[test]
 #[ignore = "slow"]
 fn one_that_hears_nothing_does_not_heal() {
-    let mutant =
-        Some(Mutant { defect: Defect::NeverForgives, node: Some(0), since: SimTime::ZERO });
+    let mutant = Some(Mutant {
+        defect: Defect::NeverForgives,
+        node: Some(HostId::new(0)),
+        since: SimTime::ZERO,
+    });
     let broken = Search { nodes: 2, depth: 10, mutant, ..Search::default() };
     let failure = search(&broken).failure.expect("found");
     assert_eq!(failure.violation.oracle, Oracle::Convergence, "{failure:?}");

@@ -1,5 +1,7 @@
 use chinwag_sim::fault::Fault;
 
+use chinwag_sim::__internals::checker::Oracle;
+
 use super::*;
 use crate::checker::mutant::{Defect, Mutant};
 use crate::search::run::run;
@@ -36,7 +38,7 @@ fn a_planted_defect_is_left_with_what_it_needs_and_repeats_from_its_file() {
     );
     assert!(plan.faults.iter().all(|timed| !timed.fault.is_operation()), "{:#?}", plan.faults);
     assert!(case.present().len() <= 3, "{} nodes are needed", case.present().len());
-    assert!(case.scenario.span < 60 * SECOND, "{} ns", case.scenario.span);
+    assert!(case.scenario.span < 60 * SECOND, "{:?}", case.scenario.span);
     let choices = case.tape.as_ref().map_or(usize::MAX, Tape::len);
     assert!(choices <= 40, "{choices} choices: {:?}", case.tape);
 
@@ -72,7 +74,7 @@ fn a_failure_leaves_its_files() {
 #[test]
 fn a_shell_passes_the_path_of_a_tape_as_it_is() {
     let parent = tempfile::tempdir().expect("a folder");
-    let scenario = Scenario { nodes: 2, span: 1_000_000_000, ..Scenario::default() };
+    let scenario = Scenario { nodes: 2, span: Duration::from_secs(1), ..Scenario::default() };
     let folder = parent.path().join("Ada's runs $HOME *");
     let files = leave(&Case::new(&scenario), "lan", &folder).expect("a folder of its own");
 

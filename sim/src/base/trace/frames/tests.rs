@@ -81,7 +81,7 @@ const BACK: [&str; 3] =
 fn every_frame_is_named_wherever_the_bytes_are_cut() {
     let [there, back] = talk();
     for len in 1..there.len() {
-        let mut frames = Frames::new(1, 4, 6);
+        let mut frames = Frames::new(1, HostId::new(4), HostId::new(6));
         let mut read = |side, bytes: &[u8]| -> Vec<String> {
             let pieces = bytes.chunks(len).flat_map(|piece| frames.read(side, piece));
             let named = pieces.filter(|frame| frame.frame != Kind::Rest);
@@ -94,7 +94,7 @@ fn every_frame_is_named_wherever_the_bytes_are_cut() {
 
 #[test]
 fn the_rest_of_a_frame_says_whose_it_is() {
-    let mut frames = Frames::new(1, 4, 6);
+    let mut frames = Frames::new(1, HostId::new(4), HostId::new(6));
     frames.read(0, &[hello(), name("kv", "put")].concat());
     let long = frame(1, 0, 3, 0, 0, (&[9; 16], &[8; 900]));
     assert_eq!(words(&frames.read(0, &long[..100])), "request kv.put call 3 of node 4");
@@ -106,11 +106,11 @@ fn the_rest_of_a_frame_says_whose_it_is() {
 
 #[test]
 fn what_is_no_such_stream_has_no_frames() {
-    let mut frames = Frames::new(1, 0, 1);
+    let mut frames = Frames::new(1, HostId::new(0), HostId::new(1));
     assert_eq!(frames.read(0, b"GET / HTTP/1.1\r\nhost: x\r\n\r\n"), []);
     assert_eq!(frames.read(0, &hello()), [], "nor later");
     // The frame that names a method is too long, and its name is not UTF-8.
-    let mut frames = Frames::new(1, 0, 1);
+    let mut frames = Frames::new(1, HostId::new(0), HostId::new(1));
     let mut long = frame(5, 0, 0, 0, 0, (&[], &[0xff; 2_000]));
     long.extend(frame(7, 0, 0, 0, 0, (&[], &[])));
     assert_eq!(words(&frames.read(1, &[hello(), long].concat())), "hello, name, ping");

@@ -192,7 +192,7 @@ impl Planner<'_> {
     fn fail_operation(&mut self, at: SimTime, trigger: Trigger) {
         let spot = Spot { at, host: trigger.host.get() };
         self.add_with(trigger, |planner| {
-            planner.add_action(spot, Duration::ZERO, Action::FailOperation)
+            planner.add_action(spot, Duration::ZERO, Action::FailOperation);
         });
     }
 
