@@ -1,6 +1,6 @@
 //! The subscription of `docs/streams.md`.
 
-use chinwag_tokio::{Outgoing, Status, View, chinwag::Node, service};
+use chinwag::{Node, Outgoing, Status, View, service};
 use tokio::sync::broadcast;
 
 /// Each line that is said on this node, after its room.

@@ -1,6 +1,6 @@
 //! The loop over a watch of `docs/service.md`.
 
-use chinwag_tokio::chinwag::Node;
+use chinwag::Node;
 
 pub(crate) fn log_events(node: &Node) {
     let mut watch = node.watch();
