@@ -8,13 +8,14 @@ use chinwag_core::rpc::Status;
 use chinwag_core::rpc::channel::MailboxId;
 
 use crate::call::options::{CallOptions, call_options};
+use crate::call::outbound::OutboundRequest;
 use crate::call::reply::{Reply, receive};
 use crate::call::request::Request;
 use crate::call::request_body::{Envelope, RequestBody, packed};
 use crate::call::route::Route;
 use crate::call::source::Source;
 use crate::call::stream_call::{self, StreamCall};
-use crate::call::target::{OutboundRequest, Target};
+use crate::call::target::Target;
 use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
 use crate::serve::service::{Handler, Service, StreamHandler};
 

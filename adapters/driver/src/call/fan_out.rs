@@ -14,10 +14,11 @@ use chinwag_core::rpc::Status;
 
 use crate::base::runtime::BoxFuture;
 use crate::call::options::call_options;
+use crate::call::outbound::OutboundRequest;
 use crate::call::reply::Reply;
 use crate::call::request::Request;
 use crate::call::request_body::RequestBody;
-use crate::call::target::{OutboundRequest, Target};
+use crate::call::target::Target;
 use crate::life::owned_task::OwnedTask;
 use crate::link::call::Call;
 use crate::message::answer::ReplyParts;

@@ -6,7 +6,7 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::Status;
 
 use crate::base::observer::{self, Observer};
-use crate::call::target::OutboundRequest;
+use crate::call::outbound::OutboundRequest;
 
 /// The description of a call in the simulator's report.
 #[derive(Clone, Copy)]

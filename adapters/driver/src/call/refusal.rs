@@ -3,7 +3,8 @@
 use chinwag_core::rpc::config::ATTACHMENTS_MAX;
 use chinwag_core::rpc::{Code, RequestError, Status};
 
-use super::target::{OutboundRequest, Target};
+use super::outbound::OutboundRequest;
+use super::target::Target;
 use crate::link::handle::Link;
 
 impl Target {

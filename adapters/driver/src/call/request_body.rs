@@ -4,8 +4,8 @@
 use chinwag_core::rpc::{Headers, Status};
 
 use crate::call::options::CallOptions;
+use crate::call::outbound::OutboundRequest;
 use crate::call::source::{self, Encode};
-use crate::call::target::OutboundRequest;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::message::method::{Method, Payload, call_fingerprint};

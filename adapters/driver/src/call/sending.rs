@@ -15,9 +15,12 @@ use chinwag_core::time::{Instant, Now};
 
 use crate::base::limits::CALL_ATTEMPTS_MAX;
 use crate::base::observer::{self, Observer};
+use crate::call::local::Local;
 use crate::call::observed::CallName;
+use crate::call::outbound::OutboundRequest;
+use crate::call::remote::Streams;
 use crate::call::source::Source;
-use crate::call::target::{Local, OutboundRequest, Streams, Target};
+use crate::call::target::Target;
 use crate::link::call::Call;
 use crate::link::state::Ended;
 use crate::message::answer::{ReplyParts, Response};

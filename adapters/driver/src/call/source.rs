@@ -2,7 +2,7 @@
 
 use chinwag_core::rpc::{Code, Status};
 
-use crate::call::target::OutboundRequest;
+use crate::call::outbound::OutboundRequest;
 use crate::message::archive::Packed;
 use crate::message::method::{Body, Method, encode_checked};
 

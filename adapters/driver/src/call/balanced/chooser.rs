@@ -27,7 +27,8 @@ use crate::balance::balancer::{
 use crate::balance::retries::RetryBudget;
 use crate::base::sync::lock;
 use crate::call::group::Group;
-use crate::call::target::{OutboundRequest, Target};
+use crate::call::outbound::OutboundRequest;
+use crate::call::target::Target;
 use crate::serve::shared::{Shared, SharedRef};
 use crate::stats::meter::Meter;
 

@@ -13,7 +13,8 @@ use chinwag_core::time::Instant;
 use crate::base::runtime::Alarm;
 use crate::base::sync::lock;
 use crate::call::observed::CallName;
-use crate::call::target::{OutboundRequest, Target};
+use crate::call::outbound::OutboundRequest;
+use crate::call::target::Target;
 use crate::serve::shared::Shared;
 
 /// The time after the node's start until which calls wait. It is enough for TCP, TLS, the hello and

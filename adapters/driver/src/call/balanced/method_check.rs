@@ -17,9 +17,10 @@ use chinwag_core::rpc::{Code, Headers, MethodName, Status};
 use chinwag_core::time::Instant;
 
 use crate::balance::balancer::{CHECK_INTERVAL, LackingMethod, Missing, Refusal};
+use crate::call::outbound::OutboundRequest;
 use crate::call::sending::RemoteCall;
 use crate::call::source::Source;
-use crate::call::target::{OutboundRequest, Target};
+use crate::call::target::Target;
 use crate::health::refusal::is_start_refusal;
 use crate::life::owned_task::OwnedTask;
 use crate::message::archive::Packed;

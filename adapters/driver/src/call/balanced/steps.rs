@@ -16,7 +16,8 @@ use super::selection::{Selection, destination};
 use crate::base::runtime::Alarm;
 use crate::base::sync::lock;
 use crate::call::observed::CallName;
-use crate::call::target::{OutboundRequest, Target};
+use crate::call::outbound::OutboundRequest;
+use crate::call::target::Target;
 use crate::link::handle::Link;
 use crate::serve::shared::Shared;
 
