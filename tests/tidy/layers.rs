@@ -10,8 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 const DRIVER: &[&str] = &[
-    "tcp", "base", "secure", "life", "balance", "health", "stats", "message", "link", "serve",
-    "call", "node",
+    "tcp",
+    "base",
+    "secure",
+    "life",
+    "balance",
+    "health",
+    "stats",
+    "message",
+    "link",
+    "serve+shared",
+    "call",
+    "node",
 ];
 const STORE: &[&str] = &["model", "storage", "roster", "replica", "sync", "api", "fuzzing"];
 const SIM: &[&str] = &[
@@ -68,7 +78,8 @@ const STACK: &[&str] = &[
 ];
 
 /// The sources of a crate, the module of it that has layers (`None` for the whole crate), and those
-/// layers, lowest first. A file imports its own layer and those before it.
+/// layers, lowest first. A file imports its own layer and those before it. A `+` joins two folders
+/// that form one layer.
 pub(crate) const LAYERED: &[(&str, Option<&str>, &[&str])] = &[
     ("core/src", Some("rpc"), RPC),
     ("core/src", Some("stack"), STACK),
@@ -129,7 +140,7 @@ impl Imports {
     pub(crate) fn upward(&self, layers: &[&str]) -> Vec<String> {
         let level = |module: &str| {
             let folder = module.split("::").next().unwrap_or_default();
-            layers.iter().position(|layer| *layer == folder)
+            layers.iter().position(|layer| layer.split('+').any(|name| name == folder))
         };
         let mut complaints = Vec::new();
         for (module, imported) in &self.of {

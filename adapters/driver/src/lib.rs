@@ -155,6 +155,8 @@ mod secure;
 #[forbid(unsafe_code)]
 mod serve;
 #[forbid(unsafe_code)]
+mod shared;
+#[forbid(unsafe_code)]
 mod stats;
 mod tcp;
 

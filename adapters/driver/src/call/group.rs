@@ -8,7 +8,7 @@ use chinwag_core::select::{Consistency, Picks, Rendezvous, SelectError, Topology
 
 use crate::balance::balancer::CandidateSets;
 use crate::balance::rotation::Rotation;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 use crate::stats::meter::ByName;
 
 /// The members of the cluster that satisfy a condition, such as having a role or a tag; see

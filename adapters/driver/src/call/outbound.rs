@@ -4,7 +4,7 @@ use chinwag_core::rpc::{Fingerprint, Headers};
 
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 
 /// An encoded request, with its method's name, its headers and its attachments.
 #[derive(Clone)]

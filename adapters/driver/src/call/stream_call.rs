@@ -31,7 +31,7 @@ use crate::link::streams::RemoteEnd;
 use crate::link::subscriptions::{KeyRoute, OpenSubscription};
 use crate::message::answer::Response;
 use crate::message::method::{Method, Raw, Received, Streaming};
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 use crate::stats::interceptor::Entered;
 use crate::stats::meter::{Measured, Meter};
 

@@ -16,7 +16,7 @@ use crate::call::source::Source;
 use crate::life::losses::Since;
 use crate::link::state::Ended;
 use crate::message::answer::depth_here;
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 use crate::stats::meter::Meter;
 
 /// The untyped part of a client: the peer to call, and the options for its calls.

@@ -17,7 +17,7 @@ use crate::base::sync::first_of;
 use crate::life::leave::GuardKind;
 use crate::life::owned_task::OwnedTask;
 use crate::node::leaver_view;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// The maximum number of guard names in one warning or error.
 const LOGGED_NAMES_MAX: usize = 16;

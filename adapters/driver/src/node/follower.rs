@@ -24,7 +24,7 @@ use crate::node::seed_search;
 use crate::node::sources::{self, MEMBERS_TRIED_MAX, Offer, SourceError, within};
 use crate::node::start_error::StartError;
 use crate::serve::guests::Follow;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// The updater of a guest's member list, which a member streams to it. It runs inside `connect`
 /// until the first list arrives, and then as a background task.

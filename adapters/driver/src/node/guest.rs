@@ -40,7 +40,7 @@ use crate::node::start_error::StartError;
 #[cfg(feature = "secure")]
 use crate::secure::{Certificates, Secret};
 use crate::serve::service::Service;
-use crate::serve::shared::{EndsWithRuntime, Shared};
+use crate::shared::{EndsWithRuntime, Shared};
 use crate::stats::counters::{Role, Stats};
 use crate::stats::interceptor::Interceptor;
 

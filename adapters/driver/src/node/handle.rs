@@ -28,7 +28,7 @@ use crate::node::security::Security;
 use crate::node::weak_node::WeakNode;
 use crate::serve::context::Context;
 use crate::serve::service::{AddServiceError, Service};
-use crate::serve::shared::{Handle, Shared};
+use crate::shared::{Handle, Shared};
 use crate::stats::counters::{Role, Stats};
 use crate::stats::extension::{Counter, Gauge, MetricError};
 use crate::stats::interceptor::Interceptor;

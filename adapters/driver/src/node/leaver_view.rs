@@ -12,7 +12,7 @@ use chinwag_core::rng::Rng;
 use crate::base::limits::{BACKOFF_MAX, BACKOFF_MIN};
 use crate::base::runtime::Alarm;
 use crate::node::sources::{self, MEMBERS_TRIED_MAX};
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// The delay before a leaving node first asks a member for the member list. A leave with no work to
 /// finish ends sooner, and so never asks.

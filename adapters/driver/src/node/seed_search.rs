@@ -19,7 +19,7 @@ use crate::base::limits::FOLLOW_TIMEOUT;
 use crate::base::runtime::{Alarm, Runtime};
 use crate::life::seeds::Source;
 use crate::node::sources::{self, Dialer, Offer, SourceError, within};
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// How long an attempt may stay unanswered before the next one starts beside it.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(500);

@@ -27,7 +27,7 @@ use crate::call::target::Target;
 use crate::life::inbox::{DialFailure, DialFailureKind};
 use crate::life::seeds::Source;
 use crate::serve::guests::{Follow, Guests};
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// The maximum number of known members that are asked in a row for the member list.
 pub(super) const MEMBERS_TRIED_MAX: usize = 3;

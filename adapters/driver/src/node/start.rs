@@ -20,7 +20,7 @@ use crate::node::builder::Builder;
 use crate::node::start_error::{StartError, UdpBindError};
 use crate::node::task::Sockets;
 use crate::secure;
-use crate::serve::shared::{Parts, Shared};
+use crate::shared::{Parts, Shared};
 
 /// Whether a starting node is a member with socket addresses, or a guest without any.
 #[derive(Clone, Copy)]

@@ -37,7 +37,7 @@ use crate::node::report::{report, report_clock};
 use crate::node::seeds::{self, Seeds};
 use crate::node::stall::{CatchUp, Stall};
 use crate::node::{dial, drain};
-use crate::serve::shared::{Endpoint, EndsWithRuntime, Shared};
+use crate::shared::{Endpoint, EndsWithRuntime, Shared};
 
 /// A node's TCP listener and UDP socket, and the address that both are bound to.
 pub(crate) struct Sockets {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use crate::life::node_runtime::NodeRuntime;
 use crate::node::handle::Node;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// A handle to a [`Node`] that does not keep the node alive, made by [`Node::downgrade`]. Store it
 /// in tasks and services, so that the node still ends when the user drops the last `Node`.

@@ -11,7 +11,7 @@ use crate::link::stream_halves::End;
 use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::registry::RegisteredMethod;
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 use crate::stats::counters::Role;
 use crate::stats::interceptor::CallInfo;
 

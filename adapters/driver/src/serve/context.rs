@@ -15,7 +15,7 @@ use crate::base::sync::lock;
 use crate::message::answer::Answer;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 use crate::stats::trace::TraceContext;
 
 /// The call that a handler answers: its caller, deadline, headers and attachments. A clone refers

@@ -30,8 +30,8 @@ use crate::serve::context::{Caller, Context, InboundRequest};
 use crate::serve::pace::Pace;
 use crate::serve::registry::{About, RegisteredMethod};
 use crate::serve::service::{Handler, StreamHandler};
-use crate::serve::shared::SharedRef;
 use crate::serve::signature::Signature;
+use crate::shared::SharedRef;
 use crate::stats::meter::Meter;
 
 /// A service, with its type erased.

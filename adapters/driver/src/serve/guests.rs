@@ -15,7 +15,7 @@ use crate::message::layouts::Layouts;
 use crate::message::method::{Method, Never, Raw, Streaming};
 use crate::serve::context::Context;
 use crate::serve::service::{Methods, Service, StreamHandler};
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// The built-in service that sends the member list and its changes to guests (non-member clients).
 pub(crate) struct Guests;

@@ -37,7 +37,7 @@ use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::notices::NOTICE_FINGERPRINT;
 use crate::serve::refused_callers::Recipient;
 use crate::serve::registry::{About, MethodCache, RegisteredMethod, shaped};
-use crate::serve::shared::{Shared, SharedRef};
+use crate::shared::{Shared, SharedRef};
 
 struct InboundCalls {
     shared: SharedRef,

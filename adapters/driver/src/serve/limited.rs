@@ -24,7 +24,7 @@ use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::registry::{About, RegisteredMethod};
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 
 /// The minimum number of bytes charged for a waiting call. Any pending handler is charged the same
 /// amount against `held_max`.

@@ -15,7 +15,7 @@ use crate::message::member_fault;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::limited::HandlerLimit;
 use crate::serve::registry::{About, RegisteredMethod};
-use crate::serve::shared::{Shared, SharedRef};
+use crate::shared::{Shared, SharedRef};
 
 /// The fingerprint of a request that only asks for a method (`docs/protocol.md` §5.5.8).
 /// No handler has it.

@@ -11,7 +11,7 @@ use chinwag_core::time::Instant;
 use crate::balance::balancer::Lacking;
 use crate::base::sync::lock;
 use crate::serve::refused_callers::Recipient;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// The method that a notice names, beside the service that was added.
 pub(crate) const NOTICE_METHOD: &str = "chinwag.service-added";

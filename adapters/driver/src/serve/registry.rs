@@ -27,7 +27,7 @@ use crate::serve::needs::{CHECK_FINGERPRINT, Conditional};
 use crate::serve::notices::NOTICE_FINGERPRINT;
 use crate::serve::pace::Pace;
 use crate::serve::service::{AddServiceError, Declaration, Service};
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 use crate::stats::counters::{MethodStats, Role};
 use crate::stats::meter::{Meter, Meters};
 

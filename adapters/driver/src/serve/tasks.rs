@@ -21,7 +21,7 @@ use crate::link::gate::Entrant;
 use crate::link::handle::Link;
 use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::registry::RegisteredMethod;
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 
 /// One connection's pool of reusable tasks, which run the handlers that do not finish inline.
 pub(super) struct Tasks {

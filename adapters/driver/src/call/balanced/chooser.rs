@@ -29,7 +29,7 @@ use crate::base::sync::lock;
 use crate::call::group::Group;
 use crate::call::outbound::OutboundRequest;
 use crate::call::target::Target;
-use crate::serve::shared::{Shared, SharedRef};
+use crate::shared::{Shared, SharedRef};
 use crate::stats::meter::Meter;
 
 /// The most members that are dialled in advance, before any call has chosen them, after one dial

@@ -15,7 +15,7 @@ use crate::base::sync::lock;
 use crate::call::observed::CallName;
 use crate::call::outbound::OutboundRequest;
 use crate::call::target::Target;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// The time after the node's start until which calls wait. It is enough for TCP, TLS, the hello and
 /// the seed's answer between continents.

@@ -26,7 +26,7 @@ use crate::life::owned_task::OwnedTask;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
 use crate::serve::needs::{CHECK_FINGERPRINT, answer_check};
-use crate::serve::shared::{Shared, SharedRef};
+use crate::shared::{Shared, SharedRef};
 
 /// A method, and the member that was asked for it.
 #[derive(Clone, Copy)]

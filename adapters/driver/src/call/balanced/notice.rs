@@ -18,7 +18,7 @@ use crate::life::owned_task::OwnedTask;
 use crate::link::call::Call;
 use crate::serve::notices::{NOTICE_FINGERPRINT, NOTICE_METHOD};
 use crate::serve::refused_callers::Recipient;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// Tells this node's own balanced calls, and the callers that it has refused, of the new `service`.
 pub(crate) fn announce(shared: &Arc<Shared>, service: &'static str) {

@@ -18,7 +18,7 @@ use crate::balance::balancer::{Candidates, Symptom, TrackedCall};
 use crate::balance::balancers::Balancers;
 use crate::base::sync::lock;
 use crate::link::routes::Routes;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 use crate::stats::meter::Meter;
 
 /// The state on which one choice of a member is based. It must not be held across an `await`.

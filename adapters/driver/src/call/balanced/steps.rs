@@ -19,7 +19,7 @@ use crate::call::observed::CallName;
 use crate::call::outbound::OutboundRequest;
 use crate::call::target::Target;
 use crate::link::handle::Link;
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 /// Carries out steps until `request` can be sent, and returns the member to send it to.
 ///

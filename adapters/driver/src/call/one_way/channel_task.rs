@@ -24,7 +24,7 @@ use crate::link::one_way::channels::Watch;
 use crate::link::one_way::shared_channel::{By, SharedChannel};
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::one_way::starter::{HandlerStarter, Pause, ReceivedRequest};
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 
 /// The time for which a shared channel stays open while it is idle and has no usable connection.
 const LINGER: Duration = Duration::from_secs(1);

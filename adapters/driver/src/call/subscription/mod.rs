@@ -16,7 +16,7 @@ use crate::call::options::Timeout;
 use crate::call::target::Target;
 use crate::life::owned_task::OwnedTask;
 use crate::link::subscriptions::OpenSubscription;
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 
 /// The least time from the opening of a subscription to the report of its end. Callers open
 /// subscriptions in a loop, which would otherwise keep a core or a peer busy.

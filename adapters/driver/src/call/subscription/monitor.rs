@@ -25,7 +25,7 @@ use crate::call::target::Target;
 use crate::life::guards::Leaving;
 use crate::life::owned_task::OwnedTask;
 use crate::link::subscriptions::{KeyRoute, OpenSubscription};
-use crate::serve::shared::{Shared, SharedRef};
+use crate::shared::{Shared, SharedRef};
 
 /// Reviews all subscriptions in each round, and whenever the view, the leave or a verdict changes.
 pub(super) async fn run(shared: SharedRef) {

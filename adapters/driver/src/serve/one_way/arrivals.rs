@@ -22,7 +22,7 @@ use super::starter::{ReceivedRequest, start};
 use crate::link::handle::Link;
 use crate::link::handle::PeerMethod;
 use crate::serve::registry::RegisteredMethod;
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 
 pub(in crate::serve) struct Arrivals {
     shared: SharedRef,

@@ -77,7 +77,7 @@ pub(super) enum Confirm {
 pub(super) type Outcome = (u64, Option<Code>);
 
 impl Mailboxes {
-    pub(in crate::serve) fn new(node: &NodeState, seed: u64) -> Self {
+    pub(crate) fn new(node: &NodeState, seed: u64) -> Self {
         Self {
             records: Mutex::new(Records::new(&node.rpc, seed)),
             len: AtomicUsize::new(0),

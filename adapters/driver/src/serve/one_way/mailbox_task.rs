@@ -13,7 +13,7 @@ use crate::base::limits::RECEIPT_INTERVAL;
 use crate::life::owned_task::OwnedTask;
 use crate::life::unfinished::Work;
 use crate::link::handle::Link;
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 
 /// The task that starts a mailbox's queued one-way messages in order, and ends when the mailbox is
 /// empty. No link starts messages of that mailbox meanwhile.

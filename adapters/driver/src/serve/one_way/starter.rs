@@ -24,7 +24,7 @@ use crate::serve::begin::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::limited::Place;
 use crate::serve::registry::{About, LastMethod, RegisteredMethod, shaped};
-use crate::serve::shared::SharedRef;
+use crate::shared::SharedRef;
 
 /// The interval at which a sender is told that the handlers ahead of its waiting message still make
 /// progress.

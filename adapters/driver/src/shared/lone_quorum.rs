@@ -3,7 +3,7 @@
 use chinwag_core::membership::Membership;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 
-use crate::serve::shared::Shared;
+use crate::shared::Shared;
 
 impl Shared {
     /// Picks members of `among`, which is `cluster` or a part of it.
