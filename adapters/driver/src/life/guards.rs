@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use chinwag_core::drain::Phase;
 
 use crate::base::debug_as_display;
-use crate::life::leave::{GuardKind, GuardTable, Owner, Place};
+use crate::life::leave::{GuardKind, GuardTable, Owner, Rank};
 use crate::life::lifecycle::Life;
 use crate::life::task_guard::TaskGuard;
 
@@ -158,14 +158,14 @@ impl WorkGuard {
     /// The wait also ends when the leave stops waiting for work.
     async fn await_turn(&self, kind: GuardKind, is_turn: impl Fn(&GuardTable) -> bool) {
         let LeaveGuard { life, key } = &self.0;
-        let place = Place { kind, turn: *key };
+        let rank = Rank { kind, turn: *key };
         // A critical task counts as a handler, so it would wait for itself unless its guard moved
         // too.
         let task = TaskGuard::current(life).map(|task| task.key);
         life.leave.with(|state| {
-            state.guards.move_to(*key, place);
+            state.guards.move_to(*key, rank);
             if let Some(task) = task {
-                state.guards.move_to(task, place);
+                state.guards.move_to(task, rank);
             }
         });
         life.leave.waiters.wake_all();

@@ -153,15 +153,15 @@ pub(crate) enum GuardKind {
 #[derive(Default)]
 pub(crate) struct GuardTable {
     by_key: BTreeMap<u64, Guard>,
-    /// The place and key of each guard.
-    order: BTreeSet<(Place, u64)>,
+    /// The rank and key of each guard.
+    order: BTreeSet<(Rank, u64)>,
     last_key: u64,
 }
 
 struct Guard {
     name: String,
     owner: Owner,
-    place: Place,
+    rank: Rank,
 }
 
 /// The owner of a guard.
@@ -175,11 +175,11 @@ pub(super) enum Owner {
     CriticalTask,
 }
 
-/// The place of a guard in the order of a leave.
+/// The rank of a guard in the order of a leave.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct Rank {
     pub(super) kind: GuardKind,
-    /// The rank among the guards that wait for the handlers, of which the greatest acts first. It
+    /// The order among the guards that wait for the handlers, of which the greatest acts first. It
     /// is the guard's key, or for a critical task the key of the guard that the task awaits.
     pub(super) turn: u64,
 }
@@ -188,23 +188,23 @@ impl GuardTable {
     pub(super) fn add(&mut self, name: String, kind: GuardKind, owner: Owner) -> u64 {
         self.last_key += 1;
         let key = self.last_key;
-        let place = Place { kind, turn: key };
-        self.by_key.insert(key, Guard { name, owner, place });
-        self.order.insert((place, key));
+        let rank = Rank { kind, turn: key };
+        self.by_key.insert(key, Guard { name, owner, rank });
+        self.order.insert((rank, key));
         key
     }
 
     pub(super) fn remove(&mut self, key: u64) {
         if let Some(guard) = self.by_key.remove(&key) {
-            self.order.remove(&(guard.place, key));
+            self.order.remove(&(guard.rank, key));
         }
     }
 
-    pub(super) fn move_to(&mut self, key: u64, place: Place) {
+    pub(super) fn move_to(&mut self, key: u64, rank: Rank) {
         if let Some(guard) = self.by_key.get_mut(&key) {
-            self.order.remove(&(guard.place, key));
-            self.order.insert((place, key));
-            guard.place = place;
+            self.order.remove(&(guard.rank, key));
+            self.order.insert((rank, key));
+            guard.rank = rank;
         }
     }
 
@@ -220,9 +220,9 @@ impl GuardTable {
 
     /// Returns the greatest turn among the guards of this kind.
     pub(crate) fn latest(&self, kind: GuardKind) -> Option<u64> {
-        let first = (Place { kind, turn: 0 }, 0);
-        let last = (Place { kind, turn: u64::MAX }, u64::MAX);
-        self.order.range(first..=last).next_back().map(|(place, _)| place.turn)
+        let first = (Rank { kind, turn: 0 }, 0);
+        let last = (Rank { kind, turn: u64::MAX }, u64::MAX);
+        self.order.range(first..=last).next_back().map(|(rank, _)| rank.turn)
     }
 
     pub(crate) fn summary(&self) -> Guards {
@@ -238,7 +238,7 @@ impl GuardTable {
 
     /// Returns the names of the guards of these kinds, each with the number of its guards.
     pub(crate) fn count_by_name(&self, kinds: &[GuardKind]) -> BTreeMap<String, usize> {
-        self.count_if(|guard| kinds.contains(&guard.place.kind))
+        self.count_if(|guard| kinds.contains(&guard.rank.kind))
     }
 
     /// Returns the names of the running critical tasks, each with the number of its tasks.
@@ -248,7 +248,7 @@ impl GuardTable {
 
     /// Returns the names of the work guards whose work must not be cut off, each with their number.
     pub(crate) fn count_users_work(&self) -> BTreeMap<String, usize> {
-        self.count_if(|guard| guard.owner == Owner::User && guard.place.kind != GuardKind::Leave)
+        self.count_if(|guard| guard.owner == Owner::User && guard.rank.kind != GuardKind::Leave)
     }
 
     fn count_if(&self, is_counted: impl Fn(&Guard) -> bool) -> BTreeMap<String, usize> {

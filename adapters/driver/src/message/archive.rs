@@ -53,9 +53,9 @@ thread_local! {
 
 /// A serialized message that has not been passed to a connection yet. A short one may still hold
 /// its thread's scratch buffer.
-pub struct Packed(Place);
+pub struct Packed(Storage);
 
-enum Place {
+enum Storage {
     /// A short serialized message that is still in the scratch buffer.
     Scratch(ScratchGuard),
     Shared(Bytes),
@@ -82,13 +82,13 @@ pub(crate) fn pack<T: Payload>(payload: &T) -> Result<Packed, Error> {
 }
 
 impl Packed {
-    pub(crate) const EMPTY: Self = Self(Place::Shared(Bytes::new()));
+    pub(crate) const EMPTY: Self = Self(Storage::Shared(Bytes::new()));
 
     /// Releases the scratch buffer, if the message is still in it, by copying the message out.
     #[inline]
     pub(crate) fn share(&mut self) {
-        if let Place::Scratch(guard) = &mut self.0 {
-            self.0 = Place::Shared(guard.copy());
+        if let Storage::Scratch(guard) = &mut self.0 {
+            self.0 = Storage::Shared(guard.copy());
         }
     }
 
@@ -114,8 +114,8 @@ impl Packed {
     /// Returns the message as owned `Bytes`. It is copied if it is still in the scratch buffer.
     pub(crate) fn to_bytes(&self) -> Bytes {
         match &self.0 {
-            Place::Scratch(_) => Bytes::copy_from_slice(self),
-            Place::Shared(bytes) => bytes.clone(),
+            Storage::Scratch(_) => Bytes::copy_from_slice(self),
+            Storage::Shared(bytes) => bytes.clone(),
         }
     }
 
@@ -124,7 +124,7 @@ impl Packed {
     #[inline]
     pub(crate) fn to_body(&self) -> Body<'_> {
         match &self.0 {
-            Place::Shared(bytes) if bytes.len() > COPY_LEN_MAX => Body::Owned(bytes.clone()),
+            Storage::Shared(bytes) if bytes.len() > COPY_LEN_MAX => Body::Owned(bytes.clone()),
             _ => Body::Borrowed(self),
         }
     }
@@ -136,8 +136,8 @@ impl Deref for Packed {
     #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Place::Scratch(guard) => guard.0.as_ref().map_or(&[], |scratch| &scratch.archive),
-            Place::Shared(bytes) => bytes,
+            Storage::Scratch(guard) => guard.0.as_ref().map_or(&[], |scratch| &scratch.archive),
+            Storage::Shared(bytes) => bytes,
         }
     }
 }
@@ -151,7 +151,7 @@ impl Clone for Packed {
 impl From<Bytes> for Packed {
     #[inline]
     fn from(bytes: Bytes) -> Self {
-        Self(Place::Shared(bytes))
+        Self(Storage::Shared(bytes))
     }
 }
 
@@ -159,8 +159,8 @@ impl From<Packed> for Bytes {
     #[inline]
     fn from(packed: Packed) -> Self {
         match packed.0 {
-            Place::Scratch(mut guard) => guard.copy(),
-            Place::Shared(bytes) => bytes,
+            Storage::Scratch(mut guard) => guard.copy(),
+            Storage::Shared(bytes) => bytes,
         }
     }
 }
@@ -170,7 +170,7 @@ impl ScratchGuard {
     fn into_packed(mut self) -> Packed {
         match &mut self.0 {
             Some(scratch) if scratch.archive.len() > COPY_LEN_MAX => scratch.share().into(),
-            _ => Packed(Place::Scratch(self)),
+            _ => Packed(Storage::Scratch(self)),
         }
     }
 

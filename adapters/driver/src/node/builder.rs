@@ -29,7 +29,7 @@ use crate::node::member_file::MemberFile;
 use crate::node::on;
 use crate::node::own_address::{self, OwnAddress};
 use crate::node::simulated::{self, StartedMember};
-use crate::node::start::{Place, advertised, announce, bind, is_own_address};
+use crate::node::start::{NodeKind, advertised, announce, bind, is_own_address};
 use crate::node::start_error::StartError;
 use crate::node::task::NodeTask;
 use crate::secure;
@@ -510,7 +510,7 @@ impl Builder {
         }
 
         let drift_max = self.drift_max;
-        let shared = self.assemble(runtime, Place::Member { addr, bound: sockets.addr })?;
+        let shared = self.assemble(runtime, NodeKind::Member { addr, bound: sockets.addr })?;
         announce(&shared);
 
         // The watch is created before the node's task, so that it misses no event.

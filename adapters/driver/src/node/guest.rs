@@ -35,7 +35,7 @@ use crate::node::on;
 #[cfg(feature = "secure")]
 use crate::node::security::Security;
 use crate::node::simulated;
-use crate::node::start::Place;
+use crate::node::start::NodeKind;
 use crate::node::start_error::StartError;
 #[cfg(feature = "secure")]
 use crate::secure::{Certificates, Secret};
@@ -464,7 +464,7 @@ impl GuestBuilder<OnRuntime> {
         self.node.id = id.unwrap_or_else(|| NodeId::new(runtime.seed()));
 
         self.node.rpc.validate().map_err(StartError::RpcConfig).map_err(ConnectError::Start)?;
-        let shared = self.node.assemble(runtime, Place::Guest).map_err(ConnectError::Start)?;
+        let shared = self.node.assemble(runtime, NodeKind::Guest).map_err(ConnectError::Start)?;
 
         // Created first, so that an error or a dropped future closes the connections opened so far.
         let guest = Guest::new(Node::new(shared.clone()));

@@ -24,7 +24,7 @@ use crate::shared::{Parts, Shared};
 
 /// Whether a starting node is a member with socket addresses, or a guest without any.
 #[derive(Clone, Copy)]
-pub(super) enum Place {
+pub(super) enum NodeKind {
     /// A member that advertises `addr` to peers, and whose sockets are bound to `bound`.
     Member { addr: SocketAddr, bound: SocketAddr },
     /// A guest, which calls members but listens on no socket (`docs/protocol.md` §5.15).
@@ -51,7 +51,7 @@ impl Builder {
     pub(super) fn assemble(
         mut self,
         runtime: Arc<dyn Runtime>,
-        place: Place,
+        kind: NodeKind,
     ) -> Result<Arc<Shared>, StartError> {
         let seeds = self.seed_list()?;
         for (list, source) in &self.seeds {
@@ -87,9 +87,9 @@ impl Builder {
 
         // A guest listens on no socket, so its hello has a zero address (§5.15.1).
         let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
-        let (addr, bound, is_guest) = match place {
-            Place::Member { addr, bound } => (addr, bound, false),
-            Place::Guest => (nowhere, nowhere, true),
+        let (addr, bound, is_guest) = match kind {
+            NodeKind::Member { addr, bound } => (addr, bound, false),
+            NodeKind::Guest => (nowhere, nowhere, true),
         };
         let id = self.id;
         let epoch = Epoch::at(now.wall);

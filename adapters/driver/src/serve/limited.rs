@@ -1,4 +1,4 @@
-//! [`HandlerLimit`]: makes the handlers of one service wait for a place (`docs/protocol.md`
+//! [`HandlerLimit`]: makes the handlers of one service wait for a permit (`docs/protocol.md`
 //! §5.12.13).
 //!
 //! A call is *decided* when it stops waiting: its handler may run, or it is refused.
@@ -41,8 +41,9 @@ pub(crate) struct HandlerLimit {
     pub(super) decided: AtomicU64,
 }
 
-/// A call's or message's place in a [`HandlerLimit`]. Dropping it lets the next handler run.
-pub(super) struct Place {
+/// A call's or message's permit from a [`HandlerLimit`], which may still be waiting to be granted.
+/// Dropping it lets the next handler run.
+pub(super) struct HandlerPermit {
     limit: Arc<HandlerLimit>,
     runtime: Arc<dyn Runtime>,
     call: CallId,
@@ -79,14 +80,14 @@ impl HandlerLimit {
         method: &str,
         deadline: Option<Instant>,
         priority: Priority,
-    ) -> Place {
+    ) -> HandlerPermit {
         let runtime = &shared.node.runtime;
         let rtt = shared.view.members().get(peer).and_then(|member| member.rtt).unwrap_or_default();
         let call = self.change(&**runtime, |queue, now| {
             let timeout = deadline.map(|at| at.since(now));
             queue.join(now, peer, method, timeout, rtt, priority)
         });
-        Place { limit: self.clone(), runtime: runtime.clone(), call, is_finished: false }
+        HandlerPermit { limit: self.clone(), runtime: runtime.clone(), call, is_finished: false }
     }
 
     /// Applies `change` to the queue, and wakes the calls that stop waiting.
@@ -106,8 +107,8 @@ impl HandlerLimit {
     }
 }
 
-impl Place {
-    /// Frees the place of a handler that has returned.
+impl HandlerPermit {
+    /// Releases the permit of a handler that has returned.
     pub(super) fn finish(mut self) {
         self.is_finished = true;
     }
@@ -124,8 +125,8 @@ impl Place {
         })
     }
 
-    /// Waits like [`Place::decided`], and also runs the call's timer for the queue. If the node
-    /// announces a leave, shortens the call's time to the leave's deadline.
+    /// Waits like [`HandlerPermit::decided`], and also runs the call's timer for the queue. If
+    /// the node announces a leave, shortens the call's time to the leave's deadline.
     async fn decided_in_time(&self, node: &NodeState) {
         let limit = &self.limit;
         let runtime = &*self.runtime;
@@ -153,7 +154,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for HandlerPermit {
     fn drop(&mut self) {
         // Remove the waker first. Once the call has left the queue, another call may reuse its
         // slot.
@@ -172,7 +173,7 @@ impl Limited {
         peer: NodeId,
         request: &InboundRequest,
         body_len: usize,
-    ) -> Result<Place, Status> {
+    ) -> Result<HandlerPermit, Status> {
         let node = &shared.node;
         let &About { service, method, .. } = self.about();
         let refusal = |why| {
@@ -184,8 +185,8 @@ impl Limited {
             Status::never_ran(if is_leaving { Code::Unavailable } else { Code::Overloaded }, text)
         };
 
-        let place = self.limit.join(shared, peer, method, request.deadline, request.priority);
-        if place.is(Admission::Waiting) {
+        let permit = self.limit.join(shared, peer, method, request.deadline, request.priority);
+        if permit.is(Admission::Waiting) {
             // Waiting calls hold their requests in memory, so their bytes are limited.
             let total = &self.limit.waiting_len;
             let len = (body_len + request.attachments.bytes_len()).max(WAITING_LEN_MIN);
@@ -193,13 +194,13 @@ impl Limited {
             if total.fetch_add(len, Relaxed) > node.budget.max() / 4 {
                 return Err(refusal("and its waiting calls fill a quarter of `held_max`"));
             }
-            place.decided_in_time(node).await;
+            permit.decided_in_time(node).await;
         }
 
-        if place.is(Admission::Refused) {
+        if permit.is(Admission::Refused) {
             return Err(refusal("and the call has too little time left to wait any longer"));
         }
-        Ok(place)
+        Ok(permit)
     }
 }
 
@@ -220,13 +221,13 @@ impl RegisteredMethod for Limited {
         let shared = shared.clone();
         let caller = *caller;
         Box::pin(async move {
-            let place = match self.admit(&shared, caller.id, &request, body.len()).await {
-                Ok(place) => place,
+            let permit = match self.admit(&shared, caller.id, &request, body.len()).await {
+                Ok(permit) => permit,
                 Err(status) => return status.into(),
             };
 
             let answer = self.method.clone().begin(&shared, &caller, request, body, end).await;
-            place.finish();
+            permit.finish();
             answer
         })
     }

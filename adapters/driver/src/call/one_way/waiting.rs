@@ -56,7 +56,7 @@ pub(super) struct Patience {
 
 /// A sender's entry in a shared channel's queue of senders that wait for capacity. Dropping it
 /// removes the sender from the queue.
-struct Place<'a> {
+struct QueuedSender<'a> {
     shared_channel: &'a SharedChannel,
     runtime: &'a dyn Runtime,
     ticket: Ticket,
@@ -221,7 +221,7 @@ impl Target {
                 }
             }
         };
-        let mut place = Place {
+        let mut sender = QueuedSender {
             shared_channel,
             runtime,
             ticket,
@@ -242,10 +242,10 @@ impl Target {
             shared_channel.task_waker.wake();
             let is_in_handler = self.depth_now() > 0;
             if is_in_handler {
-                if self.wait_in_handler(&mut place, unaccepted, patience).await? {
+                if self.wait_in_handler(&mut sender, unaccepted, patience).await? {
                     return Ok(Some(Offer::Accepted));
                 }
-            } else if !place.wait(patience).await {
+            } else if !sender.wait(patience).await {
                 return Err(self.no_room());
             }
         }
@@ -253,7 +253,7 @@ impl Target {
         // With its capacity reserved, the sender may still have to wait for a connection, or for an
         // earlier sender of its group.
         let claimed =
-            patience.wait(runtime, shared_channel, |cx| place.poll_claim(cx, unaccepted)).await;
+            patience.wait(runtime, shared_channel, |cx| sender.poll_claim(cx, unaccepted)).await;
         claimed.ok_or_else(|| self.no_room())
     }
 
@@ -266,12 +266,12 @@ impl Target {
     /// the receiver has made no progress for `MAILBOX_STALL_MAX`.
     async fn wait_in_handler(
         &self,
-        place: &mut Place<'_>,
+        sender: &mut QueuedSender<'_>,
         unaccepted: &mut UnacceptedMessage,
         patience: Patience,
     ) -> Result<bool, Status> {
         let node = &self.shared.node;
-        let shared_channel = place.shared_channel;
+        let shared_channel = sender.shared_channel;
 
         // The stall counts from the receiver's last progress, even if that was before this send.
         let still_max = Some(node.rpc.room_wait_max);
@@ -279,7 +279,7 @@ impl Target {
         // Whether the last wait has ended because the receiver made no progress.
         let mut has_waited = false;
 
-        while !place.queue_stalled(unaccepted, has_waited) {
+        while !sender.queue_stalled(unaccepted, has_waited) {
             let now = node.runtime.now().mono;
             if has_waited {
                 // The receiver has stalled, and yet the message could not be queued.
@@ -290,7 +290,7 @@ impl Target {
                 patience.since = now;
             }
 
-            let woken = place.wait_as_handler(patience).await;
+            let woken = sender.wait_as_handler(patience).await;
             if woken == Woken::Called {
                 return Ok(false);
             }
@@ -324,7 +324,7 @@ impl Target {
     }
 }
 
-impl Place<'_> {
+impl QueuedSender<'_> {
     /// Waits until capacity is reserved for this sender, or its place in the queue is cancelled.
     /// Returns `false` if a time limit of `patience` expires first.
     async fn wait(&self, patience: Patience) -> bool {
@@ -338,8 +338,8 @@ impl Place<'_> {
             .await
     }
 
-    /// Waits like [`Place::wait`], but if earlier handlers were ahead in the queue, also stops once
-    /// they have left it. Returns the reason for waking.
+    /// Waits like [`QueuedSender::wait`], but if earlier handlers were ahead in the queue, also
+    /// stops once they have left it. Returns the reason for waking.
     async fn wait_as_handler(&mut self, patience: Patience) -> Woken {
         let Self { shared_channel, runtime, ticket, .. } = *self;
         let mut called =
@@ -389,7 +389,7 @@ impl Place<'_> {
         self.claim(unaccepted)
     }
 
-    /// Makes one attempt of [`Place::poll_claim`], without registering a waker.
+    /// Makes one attempt of [`QueuedSender::poll_claim`], without registering a waker.
     fn claim(&mut self, unaccepted: &mut UnacceptedMessage) -> Poll<Option<Offer>> {
         let now = self.runtime.now();
         let claimed = self.shared_channel.with(now, By::Sender, |channel, carrier| {
@@ -442,7 +442,7 @@ impl Place<'_> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueuedSender<'_> {
     fn drop(&mut self) {
         if !self.has_left {
             self.shared_channel

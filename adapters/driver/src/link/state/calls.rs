@@ -9,7 +9,7 @@ use std::task::Waker;
 use chinwag_core::rpc::{CallId, Held};
 
 use super::Ended;
-use super::forward::{Forward, Place};
+use super::forward::{Forward, Location};
 
 /// The number of entries that stay allocated even when few calls are open.
 const KEPT: usize = 1_024;
@@ -189,15 +189,15 @@ impl Calls {
         old.call = None;
 
         let moved = next.begin(id, old.waker.take());
-        let place = Place { link, id, entry: moved };
+        let location = Location { link, id, entry: moved };
         let forward = if let Some(forward) = old.forward.take() {
             // The call has moved before, so its future does not know the entry on this link.
-            forward.set(place);
+            forward.set(location);
             self.free(entry);
             forward
         } else {
             // The future knows only this entry, which therefore stays and points to the new one.
-            old.forward.insert(Forward::new(place)).clone()
+            old.forward.insert(Forward::new(location)).clone()
         };
         next.entries[moved as usize].forward = Some(forward.clone());
         forward

@@ -11,11 +11,11 @@ use crate::base::sync::lock;
 /// its stream and its current link share the pointer, so repeated moves build no chain of links. It
 /// changes only under the current link's lock.
 #[derive(Clone)]
-pub(crate) struct Forward(Arc<Mutex<Place>>);
+pub(crate) struct Forward(Arc<Mutex<Location>>);
 
 /// The location of a call: its link, and its id and entry index on that link.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     /// The `Link`, type-erased because this module must not depend on that type.
     pub(crate) link: Arc<dyn Any + Send + Sync>,
     pub(crate) id: CallId,
@@ -24,22 +24,22 @@ pub(crate) struct Place {
 }
 
 impl Forward {
-    pub(crate) fn new(place: Place) -> Self {
-        Self(Arc::new(Mutex::new(place)))
+    pub(crate) fn new(location: Location) -> Self {
+        Self(Arc::new(Mutex::new(location)))
     }
 
-    pub(crate) fn get(&self) -> Place {
+    pub(crate) fn get(&self) -> Location {
         lock(&self.0).clone()
     }
 
-    /// Returns whether the call is still on the link that `place` names.
-    pub(crate) fn is_at(&self, place: &Place) -> bool {
-        Arc::ptr_eq(&lock(&self.0).link, &place.link)
+    /// Returns whether the call is still on the link that `location` names.
+    pub(crate) fn is_at(&self, location: &Location) -> bool {
+        Arc::ptr_eq(&lock(&self.0).link, &location.link)
     }
 
     /// Records the call's new location. The caller must keep a reference to the old link, so that
     /// the link is not dropped here, under the lock.
-    pub(crate) fn set(&self, place: Place) {
-        *lock(&self.0) = place;
+    pub(crate) fn set(&self, location: Location) {
+        *lock(&self.0) = location;
     }
 }

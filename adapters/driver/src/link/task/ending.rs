@@ -127,9 +127,9 @@ impl LinkTask {
             };
             let Some(next) = self.links.successor(now, &self.link, may_dial) else { return };
 
-            let place: Arc<dyn Any + Send + Sync> = next.clone();
+            let erased: Arc<dyn Any + Send + Sync> = next.clone();
             let moved = self.link.state.with_next(&next.state, |own, next| {
-                own.move_unsent(now, next, &place, &mut self.wakers)
+                own.move_unsent(now, next, &erased, &mut self.wakers)
             });
             if moved.is_ok() {
                 return next.task_waker.wake();

@@ -69,7 +69,7 @@ impl Survey {
     /// The value refuses to be serialized, or is nested too deeply for every format.
     pub(super) fn of<T: Serialize>(value: &T) -> Result<Self, Error> {
         let mut survey = Self::default();
-        value.serialize(Surveyor::new(&mut survey, Place::default()))?;
+        value.serialize(Surveyor::new(&mut survey, Position::default()))?;
         Ok(survey)
     }
 
@@ -92,11 +92,11 @@ impl Tally {
         self.field.map_or_else(String::new, |field| format!(" in the field `{field}`"))
     }
 
-    fn add(&mut self, place: Place, content: &[u8]) {
+    fn add(&mut self, position: Position, content: &[u8]) {
         let hash = content.iter().fold(1, |hash, byte| mix(hash ^ u64::from(*byte)));
         self.count += 1;
         self.hash_sum = self.hash_sum.wrapping_add(hash);
-        self.field = self.field.or(place.field);
+        self.field = self.field.or(position.field);
     }
 }
 
@@ -108,7 +108,7 @@ impl PartialEq for Tally {
 
 /// The position of a part within the whole value.
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct Position {
     depth: u32,
     /// The number of `Some` layers directly around the part.
     somes: u32,
@@ -122,26 +122,26 @@ struct Place {
 /// A serializer that writes nothing, and adds one part of a value to a survey.
 struct Surveyor<'a> {
     survey: &'a mut Survey,
-    place: Cell<Place>,
+    position: Cell<Position>,
 }
 
 /// The serializer of the elements of a list, map or struct.
 struct Elements<'a> {
     survey: &'a mut Survey,
-    place: Place,
+    position: Position,
 }
 
 impl<'a> Surveyor<'a> {
-    fn new(survey: &'a mut Survey, place: Place) -> Self {
-        Self { survey, place: Cell::new(place) }
+    fn new(survey: &'a mut Survey, position: Position) -> Self {
+        Self { survey, position: Cell::new(position) }
     }
 
     fn add(&mut self, tally: fn(&mut Survey) -> &mut Tally, content: &[u8]) {
-        tally(self.survey).add(self.place.get(), content);
+        tally(self.survey).add(self.position.get(), content);
     }
 
     fn text(mut self, content: &[u8]) -> Result<(), Error> {
-        if self.place.get().has_two_forms {
+        if self.position.get().has_two_forms {
             self.add(|survey| &mut survey.two_forms, content);
         }
         Ok(())
@@ -156,7 +156,7 @@ impl<'a> Surveyor<'a> {
     /// Records a part that JSON writes as `null`. If the part is inside a `Some`, adds it to the
     /// tally that `wrapped` selects.
     fn null(mut self, wrapped: fn(&mut Survey) -> &mut Tally) -> Result<(), Error> {
-        let somes = self.place.get().somes;
+        let somes = self.position.get().somes;
         if somes > 0 {
             self.add(wrapped, &somes.to_le_bytes());
         }
@@ -164,26 +164,26 @@ impl<'a> Surveyor<'a> {
     }
 
     fn note_odd_key(&mut self) {
-        if self.place.get().is_key {
+        if self.position.get().is_key {
             self.add(|survey| &mut survey.odd_keys, &[]);
         }
     }
 
     /// Returns the current position, `levels` deeper. Sets `is_deep` beyond `DEPTH_SAFE`, and fails
     /// beyond `DEPTH_MAX`.
-    fn deeper(&mut self, levels: u32) -> Result<Place, Error> {
-        let depth = self.place.get().depth + levels;
+    fn deeper(&mut self, levels: u32) -> Result<Position, Error> {
+        let depth = self.position.get().depth + levels;
         if depth > DEPTH_MAX {
             return Err(Error::custom("it is nested too deeply"));
         }
         self.survey.is_deep |= depth > DEPTH_SAFE;
-        Ok(Place { depth, ..self.place.get() })
+        Ok(Position { depth, ..self.position.get() })
     }
 
     fn elements(mut self, levels: u32) -> Result<Elements<'a>, Error> {
         self.note_odd_key();
-        let place = Place { somes: 0, is_key: false, ..self.deeper(levels)? };
-        Ok(Elements { survey: self.survey, place })
+        let position = Position { somes: 0, is_key: false, ..self.deeper(levels)? };
+        Ok(Elements { survey: self.survey, position })
     }
 }
 
@@ -246,7 +246,7 @@ impl<'a> Serializer for Surveyor<'a> {
     }
 
     fn collect_str<T: Display + ?Sized>(self, text: &T) -> Result<(), Error> {
-        match self.place.get().has_two_forms {
+        match self.position.get().has_two_forms {
             true => self.serialize_str(&text.to_string()),
             false => Ok(()),
         }
@@ -262,8 +262,11 @@ impl<'a> Serializer for Surveyor<'a> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Result<(), Error> {
-        let place = self.deeper(1)?;
-        value.serialize(Surveyor::new(self.survey, Place { somes: place.somes + 1, ..place }))
+        let position = self.deeper(1)?;
+        value.serialize(Surveyor::new(
+            self.survey,
+            Position { somes: position.somes + 1, ..position },
+        ))
     }
 
     fn serialize_unit(mut self) -> Result<(), Error> {
@@ -335,18 +338,18 @@ impl<'a> Serializer for Surveyor<'a> {
     }
 
     fn is_human_readable(&self) -> bool {
-        self.place.set(Place { has_two_forms: true, ..self.place.get() });
+        self.position.set(Position { has_two_forms: true, ..self.position.get() });
         true
     }
 }
 
 impl Elements<'_> {
     fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        value.serialize(Surveyor::new(self.survey, self.place))
+        value.serialize(Surveyor::new(self.survey, self.position))
     }
 
     fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Error> {
-        value.serialize(Surveyor::new(self.survey, Place { field: Some(name), ..self.place }))
+        value.serialize(Surveyor::new(self.survey, Position { field: Some(name), ..self.position }))
     }
 }
 
@@ -386,7 +389,7 @@ impl ser::SerializeMap for Elements<'_> {
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
         self.survey.keys += 1;
-        key.serialize(Surveyor::new(self.survey, Place { is_key: true, ..self.place }))
+        key.serialize(Surveyor::new(self.survey, Position { is_key: true, ..self.position }))
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {

@@ -148,7 +148,7 @@ impl Arrivals {
             }
             // The handler is user code, so it runs with the mailbox unlocked.
             drop(queue);
-            // A handler that starts inline holds no serial permit and no place in `handlers_max`.
+            // A handler that starts inline holds neither a serial permit nor one of `handlers_max`.
             let refusal = start(&self.shared, handlers, registered, received, None, None);
             match label {
                 Some(label) => visit.last = Some((label.number, refusal)),

@@ -22,7 +22,7 @@ use crate::base::text::printable;
 use crate::life::owned_task::OwnedTask;
 use crate::serve::begin::begin;
 use crate::serve::context::{Caller, InboundRequest};
-use crate::serve::limited::Place;
+use crate::serve::limited::HandlerPermit;
 use crate::serve::registry::{About, LastMethod, RegisteredMethod, shaped};
 use crate::shared::SharedRef;
 
@@ -118,10 +118,10 @@ impl HandlerStarter {
         self.streak += 1;
 
         // The message passes up to three waits in order: for the limits on running handlers, for
-        // the `permit` of a serial handler, and for a `place` within its service's `handlers_max`.
+        // the `permit` of a serial handler, and for the `limit_permit` of its `handlers_max`.
         // The service may be replaced during a wait, so look the method up again after each wait.
         let mut permit = None;
-        let mut place = None;
+        let mut limit_permit = None;
         let registered = loop {
             let found = self.method.find(&self.shared.registry, name);
             let registered = match found.and_then(|registered| shaped(registered, Shape::UNARY)) {
@@ -134,7 +134,7 @@ impl HandlerStarter {
             let &About { service, method, is_serial, .. } = registered.about();
             self.note_service(service);
 
-            let is_first_wait = permit.is_none() && place.is_none();
+            let is_first_wait = permit.is_none() && limit_permit.is_none();
             if is_first_wait && !self.handlers.have_room() {
                 drop(registered);
                 self.wait_for_room(&mut report).await;
@@ -144,21 +144,21 @@ impl HandlerStarter {
                     drop(registered);
                     self.wait_for_turn(permit, (service, method), &mut report).await;
                 }
-            } else if place.is_none()
+            } else if limit_permit.is_none()
                 && let Some(limit) = registered.limit().cloned()
             {
                 drop(registered);
-                let place = place.insert(limit.join(
+                let limit_permit = limit_permit.insert(limit.join(
                     &self.shared,
                     received.caller.id,
                     method,
                     None,
                     Priority::Normal,
                 ));
-                if place.is(Admission::Waiting) {
+                if limit_permit.is(Admission::Waiting) {
                     let progress = || Some(limit.decided.load(SeqCst));
                     let holder = || format!("no handler of {service} has ended (`handlers_max`)");
-                    self.wait(place.decided(), progress, holder, &mut report).await;
+                    self.wait(limit_permit.decided(), progress, holder, &mut report).await;
                 }
             } else {
                 break registered;
@@ -170,7 +170,8 @@ impl HandlerStarter {
         // Two clock readings cost as much as a short handler, so short handlers are only sampled.
         let is_timed = !is_long && (!about.pace.is_short() || self.streak % UNTIMED_MAX == 1);
         let began = is_timed.then(|| self.now());
-        let refusal = start(&self.shared, &self.handlers, &registered, received, permit, place);
+        let refusal =
+            start(&self.shared, &self.handlers, &registered, received, permit, limit_permit);
         if let Some(began) = began {
             about.pace.polled(self.now().since(began));
         }
@@ -297,7 +298,7 @@ pub(super) fn start(
     registered: &Arc<dyn RegisteredMethod>,
     received: ReceivedRequest,
     permit: Option<Permit>,
-    place: Option<Place>,
+    limit_permit: Option<HandlerPermit>,
 ) -> Option<Code> {
     let about = registered.about();
     let len = received.len();
@@ -311,7 +312,7 @@ pub(super) fn start(
     // A no-op waker is enough: a pending handler is spawned, and its task polls it again at once.
     let polled = Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop()));
     if let Poll::Ready(response) = polled {
-        place.into_iter().for_each(Place::finish);
+        limit_permit.into_iter().for_each(HandlerPermit::finish);
         let status = response.result.err()?;
         about.meter.failed(status.code);
         if !status.may_have_run() {
@@ -333,7 +334,7 @@ pub(super) fn start(
             meter.failed(status.code);
             warn_of_failure(&own, names, status);
         }
-        place.into_iter().for_each(Place::finish);
+        limit_permit.into_iter().for_each(HandlerPermit::finish);
         running.end();
     };
     OwnedTask::spawn(&shared.node, Box::pin(handled));
