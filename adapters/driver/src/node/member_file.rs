@@ -131,9 +131,7 @@ mod tests {
         assert_eq!(read(&path).expect("read")[..2], addrs[..]);
         fs::write(&path, vec![b'7'; 1 << 20]).expect("written");
         assert_eq!(read(&path).expect_err("too large").kind(), io::ErrorKind::FileTooLarge);
-        for (way, bytes) in
-            text::tests::as_saved("10.0.0.1:7000, # db-1\n# a, 10.0.0.9:1\n[::1]:7000")
-        {
+        for (way, bytes) in text::as_saved("10.0.0.1:7000, # db-1\n# a, 10.0.0.9:1\n[::1]:7000") {
             fs::write(&path, bytes).expect("written");
             assert_eq!(read(&path).expect("read"), addrs, "{way}");
         }

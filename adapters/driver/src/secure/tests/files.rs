@@ -10,7 +10,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType,
 
 use super::certificates::{Authority, fault, node_on, says};
 use super::*;
-use crate::base::text::tests::as_saved;
+use crate::base::text::as_saved;
 use crate::secure::dates::Validity;
 
 const DAY: Duration = Duration::from_secs(86_400);
