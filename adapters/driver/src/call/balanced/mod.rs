@@ -86,97 +86,39 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// [`among`](Self::among) restricts it to a group, and [`by_key`](Self::by_key) calls the owner of
 /// a key.
 ///
-/// # Members without the service
+/// # The choice of a member
 ///
-/// Members can add and remove services at any time. A node remembers which members have lacked a
-/// method, and its calls go to those only if no better member is left. It forgets that when the
-/// member restarts, or tells it that it has added the service. A guest can be told only over an
-/// open connection, so it keeps those to such members.
+/// A call goes to these members only if no better one is left:
 ///
-/// That notice can be lost, and not every member sends one. So every 3 s the node also asks in
-/// the background, at most one member for each call. If calls were too rare for that, a call by key
-/// asks such members itself, unless it has fewer than three [attempts](Self::attempts) or is a
-/// stream that sends chunks.
+/// - members that have lacked the service or the method, until they are found to have it;
+/// - members whose last dial has failed or was slow;
+/// - *silent* members, whose connection brings no bytes although they were pinged;
+/// - *sick* members, whose recent calls have all failed or hang. They get a trial call now and
+///   then. An `AppError` is no failure here, but a missed deadline is.
 ///
-/// A call stops looking for the service when the next answer would come after its deadline. It then
-/// fails as `UnknownService`, although a member that it has not asked may have the service.
+/// A slow member gets fewer calls. All clients of a node share these observations. Streams and
+/// calls by key still go to sick and slow members. A selector that
+/// [allows no ejection](NodeSelector::allows_ejection) also keeps its choice of a silent one.
 ///
-/// # Unreachable members
+/// If the chosen member has no capacity, the call waits, and may move to a member that has some.
 ///
-/// A member whose last dial failed, or took longer than [`BALANCED_DIAL_WAIT`], is skipped until a
-/// dial succeeds. Skipping does not count as an attempt, and the dial is repeated in the
-/// background. Such a member is called only if no other member is left.
-///
-/// # Sick and slow members
-///
-/// If the selector [allows it](NodeSelector::allows_ejection), the recent calls of each unary
-/// method correct its choice. All clients of a node share these observations.
-///
-/// A member is *ejected* if its last five calls have failed. A deadline or a timeout around the
-/// call counts as a failure, and an `AppError` does not. It is also ejected if it *hangs*: five
-/// calls are open, and none has got a reply for 0.5 s plus twice its longest recent reply. An
-/// ejection lasts until the member answers, and only while another member succeeds or is worth a
-/// trial. The member gets a trial call 1 s after its last call has ended. If that ended with an
-/// error, it waits for as long as such errors have lasted, up to 16 s.
-///
-/// While members are sick, calls reuse their findings about the other members for 1 ms per member,
-/// and at most 0.5 s. A member that has recovered can wait that long for its share of the calls of
-/// those that are still sick.
-///
-/// A member is *silent* if its connection has brought no byte for 1.5 s after a call, although it
-/// was pinged. Until bytes arrive, it gets calls and streams only if no other member is left. A
-/// slow handler does not make a member silent. Nor does a link that loses only this node's
-/// packets, for as long as the member's bytes still arrive. Below 1 Mbit/s, this node's own large
-/// writes can make a member seem silent.
-///
-/// A slow member gives its turn to a member that has fewer open calls, and no more errors among its
-/// last eight replies. If you have set a selector, that member must be in the same data centre. The
-/// slow member keeps a turn now and then. An open call no longer counts once the member has
-/// answered a later one. Your own selector keeps its order, unless the member's last reply took
-/// over 0.5 s plus twice the other member's longest.
-///
-/// [Background](Self::background) calls avoid the members that other calls avoid, and also those at
-/// which background calls are slow or hang. Their durations and missed deadlines divert no other
-/// call, but their other failures do.
-///
-/// The errors that count are a [`Status`], and the `Err` of a `Result` that a macro declares as the
-/// reply. Any other reply but `()` may hide an error. With such a reply, a member gives up its turn
-/// only if most members are less busy, and is ejected for hanging only if most members answer. So
-/// the slow one of two members keeps its calls. A majority that hides quick errors looks healthy,
-/// and attracts the calls of the members that work.
-///
-/// # Waiting and retries
-///
-/// If the chosen member has no capacity, the call waits until its deadline. Each time it has waited
-/// for `room_wait_max` or half of its remaining time, it moves to a member for which no call is
-/// waiting, if there is one. Moving does not count as an attempt either.
+/// # Retries
 ///
 /// A failed call is retried on another member
 ///
-/// * if it is certain that no handler has run ([`Status::may_have_run`] is `false`): the member was
-///   gone, overloaded or going away, has no such service or method, has other types for it, or an
-///   interceptor has refused the call. A call [by key](Self::by_key) is retried in fewer cases;
-/// * if the method is [`IDEMPOTENT`](Message::IDEMPOTENT) and the connection or the member was lost
-///   while it was under way;
-/// * if the method is idempotent, [needs](Service::NEEDS) the store, and has returned an error of
-///   the store that is due to the member. Such an `AppError` also counts towards an ejection.
+/// - if it is certain that no handler has run ([`Status::may_have_run`] is `false`). A call
+///   [by key](Self::by_key) is retried in fewer cases;
+/// - if the method is [`IDEMPOTENT`](Message::IDEMPOTENT), and the connection or the member was
+///   lost during the call;
+/// - if the method is idempotent, [needs](Service::NEEDS) the store, and has returned an error of
+///   the store that is due to the member.
 ///
-/// A call is not retried after any other answer of the handler, if its deadline has passed,
-/// or if it is too large. After `Overloaded`, it must have as much time left as the quickest reply
-/// has taken. [`attempts`](Balanced::attempts) limits the number of attempts, which all share one
-/// deadline. So does a retry budget, which all clients of a node for one service share. Each call
-/// adds a fifth of a retry to it, so the load rises by only a fifth when every call fails. A retry
-/// is charged to the budget only after `Overloaded`, or if the handler may have run and its member
-/// is still connected. So the crash of a member costs none.
+/// A call is not retried after any other answer of its handler, or if it is too large. All its
+/// [`attempts`](Self::attempts) share one deadline, and a retry budget limits the added load.
 ///
-/// Unless you have set a selector, a retry prefers the data centres in which the call has not
-/// failed.
+/// [The protocol] has the exact rules and their thresholds.
 ///
-/// After an `Overloaded` status, the call waits for a random time before the retry: up to 10 ms at
-/// first, and the bound doubles each time. The call may then return to a member that it has already
-/// tried.
-///
-/// [`BALANCED_DIAL_WAIT`]: crate::limits::BALANCED_DIAL_WAIT
+/// [The protocol]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md#518-balanced-calls
 pub struct Balanced<S> {
     target: Target,
     policy: Policy,
@@ -272,7 +214,7 @@ impl<S: Service> Balanced<S> {
     /// with the member on which it was opened.
     ///
     /// **The owner is not exclusive.** An owner that is overloaded, unreachable or
-    /// [silent](Self#sick-and-slow-members) is passed over for the next in rank, and views can
+    /// [silent](Self#the-choice-of-a-member) is passed over for the next in rank, and views can
     /// differ. A sick owner, whose handlers fail or hang, is not passed over. For one owner at a
     /// time, use the slots of `chinwag-leases`.
     #[must_use]
