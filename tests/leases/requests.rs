@@ -112,7 +112,7 @@ fn the_headers_and_the_parent_span_of_the_client_reach_the_holder() {
     check(0..1, |world| async move {
         let mirrors = Mirrors::start(&world).await;
         let parent = TraceContext::parse(PARENT.as_bytes()).expect("well formed");
-        let client = mirrors.client().traced(parent).with_options(CallOptions::new());
+        let client = mirrors.client().traced(parent);
         let client = client.header("tenant", b"old").expect("it fits");
         let client = client.set_header("tenant", b"new").expect("it fits");
         assert!(client.request::<Echo>(&Echo).header("tenant", b"again").is_err());
@@ -136,6 +136,25 @@ fn a_deadline_ends_the_retries() {
         let status = client.call(&Echo).await.expect_err("the holder refuses");
         assert_eq!(status.code, Code::Unavailable, "{status}");
         assert!((secs(1)..=secs(2)).contains(&(world.now() - began)));
+    });
+}
+
+#[test]
+fn the_latest_options_have_the_deadline_of_the_whole_call() {
+    check(0..1, |world| async move {
+        let mirrors = Mirrors::start(&world).await;
+        let caller = &mirrors.nodes[mirrors.caller];
+        let in_two_seconds = || CallOptions::new().until(caller.now().mono + secs(2));
+        let client = mirrors.client().without_timeout().with_options(in_two_seconds());
+
+        mirrors.refusals.store(u32::MAX, Ordering::Relaxed);
+        let began = world.now();
+        client.call(&Echo).await.expect_err("the holder refuses");
+        assert!((secs(1)..=secs(2)).contains(&(world.now() - began)));
+
+        mirrors.refusals.store(0, Ordering::Relaxed);
+        world.run_for(secs(1)).await;
+        client.with_options(in_two_seconds()).call(&Echo).await.expect("the deadline is new");
     });
 }
 

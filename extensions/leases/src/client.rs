@@ -42,9 +42,7 @@ pub struct SlotClient<S> {
     slot: u32,
     /// The time limit of a call with all its attempts. `Duration::MAX` means none.
     timeout: Duration,
-    /// The latest end of a call with all its attempts.
-    deadline: Option<Instant>,
-    /// The options of each attempt.
+    /// The options of each attempt. Their deadline ends the whole call.
     options: CallOptions,
     service: PhantomData<fn() -> S>,
 }
@@ -53,7 +51,7 @@ impl<S: Service> SlotClient<S> {
     pub(crate) fn new(router: Router, slot: u32) -> Self {
         let timeout = timeout_default(router.term());
         let options = CallOptions::new().without_timeout();
-        Self { router, slot, timeout, deadline: None, options, service: PhantomData }
+        Self { router, slot, timeout, options, service: PhantomData }
     }
 
     /// Sets the time limit of a call, including all retries. The default is long enough for a dead
@@ -72,8 +70,7 @@ impl<S: Service> SlotClient<S> {
     /// Ends calls at `deadline` at the latest, including all retries: see [`CallOptions::until`].
     #[must_use]
     pub fn until(self, deadline: Instant) -> Self {
-        let earliest = self.deadline.map_or(deadline, |earlier| earlier.min(deadline));
-        Self { deadline: Some(earliest), options: self.options.until(deadline), ..self }
+        Self { options: self.options.until(deadline), ..self }
     }
 
     /// Makes calls yield to the others of their connection: see [`CallOptions::background`].
@@ -104,12 +101,11 @@ impl<S: Service> SlotClient<S> {
         Ok(Self { options: self.options.set_header(key, value)?, ..self })
     }
 
-    /// Replaces the options of each attempt, as
-    /// [`Client::with_options`](chinwag::Client::with_options) does. The time limits of the whole
-    /// call stay.
+    /// Replaces all settings but the [`timeout`](Self::timeout) of the whole call. The timeout in
+    /// `options` applies to each attempt, and their deadline to the whole call.
     #[must_use]
     pub fn with_options(self, options: CallOptions) -> Self {
-        Self { options: self.options.replaced_by(options), ..self }
+        Self { options, ..self }
     }
 
     /// Calls the node that holds the slot, and returns its reply.
@@ -146,7 +142,7 @@ impl<S: Service> SlotClient<S> {
 
     /// Returns the time that a call may take if it begins now.
     fn time_limit(&self) -> Duration {
-        let Some(deadline) = self.deadline else { return self.timeout };
+        let Some(deadline) = self.options.deadline() else { return self.timeout };
         self.timeout.min(deadline.since(self.router.runtime().now().mono))
     }
 

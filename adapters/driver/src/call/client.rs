@@ -63,7 +63,7 @@ impl<S> Client<S> {
 }
 
 impl<S: Service> Client<S> {
-    const MAILBOX: MailboxId =
+    pub(super) const MAILBOX: MailboxId =
         if S::HAS_OWN_MAILBOX { MailboxId::of_service(S::NAME) } else { MailboxId::SHARED };
 
     /// Calls the member with `message` and returns the reply. Dropping the future cancels the call,
@@ -223,15 +223,6 @@ impl<S: Service> Client<S> {
         S: StreamHandler<M>,
     {
         self.request::<M>(request).open().await
-    }
-
-    /// Returns the mailbox of the service that `envelope` is addressed to.
-    #[inline]
-    pub(super) fn mailbox(envelope: &Envelope) -> MailboxId {
-        match envelope.service {
-            Some(name) if S::HAS_OWN_MAILBOX => MailboxId::of_service(name),
-            _ => Self::MAILBOX,
-        }
     }
 
     pub(super) async fn open_body<M: Streaming>(

@@ -73,8 +73,8 @@ impl CallOptions {
 
     /// Sets how long each call may take, including the time to connect and to wait for the peer's
     /// capacity. The limit is sent to the peer with the call. If a call has several attempts or
-    /// goes to several members, they all share the one limit. The default is the node's
-    /// [`call_timeout`](crate::Builder::call_timeout).
+    /// goes to several members, they all share the one limit. Only the client of a slot gives it to
+    /// each attempt. The default is the node's [`call_timeout`](crate::Builder::call_timeout).
     ///
     /// The timeout of a call [by key](crate::Balanced::by_key) begins after its wait for the node's
     /// seeds.
@@ -157,11 +157,15 @@ impl CallOptions {
         Self { class: CallClass::Background, ..self }
     }
 
+    /// Returns the deadline that [`until`](Self::until) has set.
+    pub const fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
     /// Returns `new`, but with the earlier of the two deadlines, and with the parent span of `self`
     /// if `new` has none. A client's `with_options` does this, so that a handler's client keeps the
     /// deadline and span that it inherited.
-    #[must_use]
-    pub fn replaced_by(&self, new: Self) -> Self {
+    pub(crate) fn replaced_by(&self, new: Self) -> Self {
         let deadline = earliest(self.deadline, new.deadline);
         let trace = new.trace.map(|parent| self.parent_of(parent.context()));
         Self { deadline, trace: trace.or_else(|| self.trace.clone()), ..new }

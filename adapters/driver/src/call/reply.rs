@@ -10,7 +10,6 @@ use crate::message::malformed::Malformed;
 use crate::message::method::{Body, Method, Received};
 
 /// The reply to a call, with its headers and attachments.
-#[derive(Clone)]
 #[non_exhaustive]
 pub struct Reply<M: Method> {
     /// The headers that the handler set with [`Context::set_header`](crate::Context::set_header).
@@ -28,6 +27,19 @@ impl<M: Method> Reply<M> {
         let ReplyParts { headers, body, attachments } = arrived;
         let body = receive::<M>(body)?;
         Ok(Self { headers, attachments: attachments.into(), body })
+    }
+}
+
+impl<M: Method> Clone for Reply<M>
+where
+    Received<M::Reply>: Clone,
+{
+    fn clone(&self) -> Self {
+        Self {
+            headers: self.headers.clone(),
+            attachments: self.attachments.clone(),
+            body: self.body.clone(),
+        }
     }
 }
 

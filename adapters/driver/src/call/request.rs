@@ -101,7 +101,7 @@ impl<'a, C, M: Method> Request<'a, C, M> {
 
     /// Sends the request to the service called `name`, instead of the client's
     /// [`Service::NAME`](crate::Service::NAME). It lets an extension use one type of client for
-    /// several services with the same methods.
+    /// several services with the same methods. A one-way message keeps the client's mailbox.
     pub fn service_name(mut self, name: &'static str) -> Self {
         self.envelope.service = Some(name);
         self
@@ -142,7 +142,7 @@ impl<S: Handler<M>, M: Method> Request<'_, Client<S>, M> {
     /// # Errors
     /// As [`Client::send`].
     pub async fn wait_and_send_one_way(self) -> Result<(), Status> {
-        let mailbox = Client::<S>::mailbox(&self.envelope);
+        let mailbox = Client::<S>::MAILBOX;
         self.client.target.send_one_way(mailbox, self.body.outbound::<S>(self.envelope)?).await
     }
 
@@ -151,7 +151,7 @@ impl<S: Handler<M>, M: Method> Request<'_, Client<S>, M> {
     /// # Errors
     /// As [`Client::one_way`].
     pub fn send_one_way(self) -> Result<(), Status> {
-        let mailbox = Client::<S>::mailbox(&self.envelope);
+        let mailbox = Client::<S>::MAILBOX;
         self.client.target.one_way(mailbox, self.body.outbound::<S>(self.envelope)?)
     }
 }
