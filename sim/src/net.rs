@@ -66,17 +66,17 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker, ready};
 
+pub use addr::ToSocketAddrs;
 use chinwag::runtime::{Listener, Runtime, Stream};
 use chinwag_core::excerpt;
 
 use self::tcp::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, WriteHalf};
 use crate::node::bridge::Owner;
 use crate::node::{Virtual, VirtualListener, VirtualStream};
-
-pub use addr::ToSocketAddrs;
 
 /// A simulated TCP socket that accepts connections. It fails once its process has ended.
 pub struct TcpListener {

@@ -5,7 +5,6 @@
 //! remove later.
 
 use chinwag_sim::__internals::base::host::HostId;
-
 use chinwag_sim::__internals::base::time::SimTime;
 
 const NOWHERE: u32 = u32::MAX;

@@ -1,9 +1,9 @@
 //! A host's clocks as functions of true time (the simulator's own virtual time), with offset, drift
 //! and steps.
 
-pub(crate) use chinwag_core::time::nanos;
 use std::time::Duration;
 
+pub(crate) use chinwag_core::time::nanos;
 use chinwag_core::time::{Instant, Now, WallTime};
 
 use crate::base::time::SimTime;
@@ -89,7 +89,7 @@ impl HostClock {
         self.wall_offset = self.wall_offset.saturating_add(nanos);
     }
 
-    /// Stops the monotonic clock at the true time `at` as when the host is suspended. With
+    /// Stops the monotonic clock at the true time `at`, as when the host is suspended. With
     /// `wall_stops`, the wall clock stops too.
     pub fn stop(&mut self, at: SimTime, wall_stops: bool) {
         self.read_then = self.mono(at);

@@ -14,7 +14,8 @@ use serde::Serialize;
 pub struct HostId(u32);
 
 impl HostId {
-    /// A host that no world has, such as the owner of an unused address.
+    /// A host that no world has, such as the owner of an unused address. The story, which runs
+    /// on no host, draws its random choices under it.
     pub const NOWHERE: Self = Self(u32::MAX);
 
     /// Returns the host that a story calls `number`.

@@ -9,12 +9,12 @@ use chinwag_core::time::parse_duration;
 /// # Errors
 /// A message for the user if `text` is not such a duration.
 pub fn span(text: &str) -> Result<Duration, String> {
-    parse_duration(text).or_else(|error| of_float(text).ok_or(error))
+    parse_duration(text).or_else(|error| parse_float_with_unit(text).ok_or(error))
 }
 
 /// Parses a float with one unit, and rounds it to nanoseconds. Scripts write plans with values such
-/// as `0.30000000000000004s`, which humantime refuses.
-fn of_float(text: &str) -> Option<Duration> {
+/// as `0.30000000000000004s`, which [`parse_duration`] refuses.
+fn parse_float_with_unit(text: &str) -> Option<Duration> {
     let number = text.trim_end_matches(char::is_alphabetic);
     let unit = &text[number.len()..];
 
@@ -27,9 +27,9 @@ fn of_float(text: &str) -> Option<Duration> {
 pub fn span_text(span: Duration) -> String {
     let count = span.as_nanos();
     let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us")];
-    let (of, unit) =
-        units.into_iter().find(|(of, _)| count.is_multiple_of(*of)).unwrap_or((1, "ns"));
-    format!("{}{unit}", count / of)
+    let (unit_nanos, unit) =
+        units.into_iter().find(|(nanos, _)| count.is_multiple_of(*nanos)).unwrap_or((1, "ns"));
+    format!("{}{unit}", count / unit_nanos)
 }
 
 /// Rounds `span` for a report: to whole milliseconds, unless it is shorter than one.

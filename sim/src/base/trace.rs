@@ -15,7 +15,6 @@ use chinwag_core::rng::mix;
 
 use self::record::{Record, write_lines};
 use self::timeline::{Heading, page};
-
 use crate::base::host::HostId;
 use crate::base::time::SimTime;
 

@@ -118,7 +118,9 @@ impl At {
     }
 
     /// Schedules any [`Fault`].
-    pub fn fault(self, fault: Fault) {
+    pub fn fault(self, mut fault: Fault) {
+        fault.sort_sides();
+
         let timed = Timed { at: self.at, until: self.until(), fault };
         self.world.orders(|orders| orders.faults.push(timed.into()));
     }

@@ -164,6 +164,7 @@ impl World {
         .await
     }
 
+    #[track_caller]
     pub(super) fn require_host(&self, host: HostId) {
         let hosts = self.engine().state().env.hosts.len();
         assert!(host.index() < hosts, "{}", no_host(host, hosts));

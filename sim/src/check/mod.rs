@@ -76,10 +76,11 @@ mod token;
 mod tolerate;
 mod world;
 
-pub use crate::checker::finding::Finding;
-pub use crate::node::{Captured, Moment, Supervisor};
 pub use at::{At, ClockChange, step, step_back};
 pub use handles::Handles;
 pub use processes::Process;
 pub use seeds::{check, check_bytes, check_bytes_isolated};
 pub use world::{Calm, World, millis, secs};
+
+pub use crate::checker::finding::Finding;
+pub use crate::node::{Captured, Moment, Supervisor};

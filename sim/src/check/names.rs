@@ -10,12 +10,13 @@ impl World {
     /// later call replaces the list, and an empty list makes look-ups fail.
     ///
     /// # Panics
-    /// If `name` is no host name, for example because it has a port. Also if a host does not exist,
-    /// once the world has its hosts.
+    /// If `name` is not a host name, for example because it has a port. Also if a host does not
+    /// exist. Before the world has its hosts, that check waits until it creates them.
     #[track_caller]
     pub fn name(&self, name: &str, hosts: impl IntoIterator<Item = u32>) {
         let is_allowed =
             |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.' | '_');
+        // The required letter rejects an IPv4 address and the empty name.
         assert!(
             name.chars().all(is_allowed) && name.contains(char::is_alphabetic),
             "`World::name` takes a host name without a port, such as \"db\", and not {:?}",

@@ -47,7 +47,7 @@ oracles! {
     EventsFold = "events_fold",
     /// A node's timestamps rise.
     HlcRises = "hlc_rises",
-    /// A receiver's clock passes each timestamp that it accepts.
+    /// A receiver's clock reaches each timestamp that it accepts.
     HlcCausality = "hlc_causality",
     /// Timestamps stay near wall time.
     HlcBound = "hlc_bound",
@@ -71,7 +71,7 @@ oracles! {
     Convergence = "convergence",
     /// The cluster does not stay split after the faults.
     OneCluster = "one_cluster",
-    /// If up to 17 nodes of a converged cluster die, the others know in time.
+    /// If any nodes of a converged cluster of up to 17 die, the others know in time.
     Detection = "detection",
     /// The run has tested something: nodes have joined, and calls were answered.
     Vacuity = "vacuity",
@@ -105,7 +105,8 @@ oracles! {
     Start = "start",
     /// No code panics.
     Panic = "panic",
-    /// A node or a program that is asked to end does so in time, and without an error.
+    /// A node that is asked to end does so within 2 s. A program ends in its grace period, and
+    /// without an error.
     Shutdown = "shutdown",
     /// A node that has ended leaves no task or socket behind.
     Leaks = "leaks",

@@ -7,8 +7,7 @@ use chinwag_core::membership::{Event, Member};
 use crate::base::host::HostId;
 use crate::base::time::SimTime;
 
-/// Alters what the oracles observe of a node. By default, each method alters nothing. `now` is in
-/// nanoseconds of virtual time.
+/// Alters what the oracles observe of a node. By default, each method alters nothing.
 pub trait Tamper: Send {
     /// Returns the events that `host` emits instead of `event`, or `None` if it is unchanged.
     fn event(&mut self, _host: HostId, _now: SimTime, _event: &Event) -> Option<Vec<Event>> {

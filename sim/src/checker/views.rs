@@ -38,7 +38,7 @@ impl OwnState {
 /// The change that one event makes to its observer's view of a member.
 struct Transition<'a> {
     observer: HostId,
-    /// The index of the member's id.
+    /// The subject of the member's id.
     subject: Subject,
     /// The host on which the member runs.
     host: HostId,
@@ -97,7 +97,7 @@ pub struct Views {
     /// current process.
     broadcasts: BTreeSet<Vec<u8>>,
     given: Vec<BTreeSet<Vec<u8>>>,
-    /// The runs of twins (second processes that use another node's id), each as the index of the
+    /// The runs of twins (second processes that use another node's id), each as the subject of the
     /// copied node and the twin's epoch.
     twins: BTreeSet<(Subject, u64)>,
     /// Whether faults can forge payloads. If so, a node may report claims that no member has made.
@@ -180,7 +180,7 @@ impl Views {
         self.details.resize(subjects, Vec::new());
     }
 
-    /// Returns the index under which the oracle tracks the newest node id on the host `node`.
+    /// Returns the subject under which the oracle tracks the newest node id on the host `node`.
     pub(super) fn subject_on(&self, node: HostId) -> Subject {
         self.identities.newest(node).and_then(|id| self.subject(id)).unwrap_or(Subject::of(node))
     }

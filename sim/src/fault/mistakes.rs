@@ -60,7 +60,7 @@ impl Mistake {
         }
     }
 
-    /// Returns the warning for `fault`, which is due `at` after the start.
+    /// Returns the warning for `fault`, which is due at the time `at`.
     pub(crate) fn warning(self, fault: impl fmt::Display, at: SimTime) -> String {
         let what = match self {
             Self::AfterTheEnd => "never begins, because the run ends first",

@@ -16,11 +16,6 @@ mod words;
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::base::host::HostId;
-use crate::base::trace::record::RecordKind;
-
 pub(crate) use chaos::{Action, OfChaos};
 pub use chaos::{Chaos, FaultKind};
 #[cfg(test)]
@@ -34,8 +29,12 @@ pub(crate) use odd::{Impostor, Return};
 pub(crate) use plan::{Plan, Timed};
 pub use quality::Quality;
 pub(crate) use quality::{HALF_OPEN_FOR, QUEUE_MAX};
+use serde::{Deserialize, Serialize};
 pub(crate) use trigger::{AtPoint, Cue, Trigger};
 pub(crate) use weaker::weaker;
+
+use crate::base::host::HostId;
+use crate::base::trace::record::RecordKind;
 
 /// The longest pause of one process that causes no death under any preset, even together with other
 /// mild faults.
@@ -327,7 +326,7 @@ impl Fault {
     /// Returns the affected nodes as two lists: senders and receivers, the sides of a cut, or the
     /// affected node and the second node involved, if any. An empty list means all nodes for a link
     /// fault, and otherwise none.
-    pub fn hosts(&self) -> (Vec<HostId>, Vec<HostId>) {
+    pub(crate) fn hosts(&self) -> (Vec<HostId>, Vec<HostId>) {
         let (from, to) = self.sides();
         (HostId::each(&from), HostId::each(&to))
     }

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::{Fault, MILD_PAUSE_MAX, Quality, text};
 use crate::base::time::SimTime;
-use serde::{Deserialize, Serialize};
 
 /// A fault with its start and end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,7 +166,7 @@ impl Fault {
     }
 
     /// Sorts and deduplicates both sides of a fault between nodes.
-    fn sort_sides(&mut self) {
+    pub(crate) fn sort_sides(&mut self) {
         if let Self::Link { from, to, .. }
         | Self::Cut { from, to, .. }
         | Self::Flap { from, to, .. } = self

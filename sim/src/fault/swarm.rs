@@ -4,9 +4,9 @@
 pub(crate) mod chaos;
 mod odd;
 
-pub use odd::{odd_families, plan as odd};
-
 use std::time::Duration;
+
+pub use odd::{odd_families, plan as odd};
 
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::nanos;
@@ -59,7 +59,7 @@ struct Draw<'a> {
 impl<'a> Draw<'a> {
     /// Starts an empty plan. The fault families that it draws are numbered from `family + 1`.
     fn new(choices: &'a mut dyn Choices, nodes: usize, span: Duration, family: u32) -> Self {
-        let span = span.max(4 * SECOND);
+        let span = span.clamp(4 * SECOND, SimTime::NEVER.elapsed());
         Self { choices, nodes, span, call: 0, family, nth: 0, gone: Vec::new(), faults: Vec::new() }
     }
 
@@ -359,10 +359,11 @@ impl<'a> Draw<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::base::choices::{Seeded, Tape};
     use crate::fault::FAMILIES;
-    use std::collections::BTreeSet;
 
     #[test]
     fn benign_choices_plan_nothing() {

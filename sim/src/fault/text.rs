@@ -48,7 +48,8 @@ impl From<Timed> for TimedText {
 pub mod span {
     use std::time::Duration;
 
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     /// Writes `span` as text.
     pub fn serialize<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S::Error> {
@@ -73,7 +74,8 @@ fn millionths(share: f64) -> Result<u32, String> {
 }
 
 pub(crate) mod share {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     pub(crate) fn serialize<S: Serializer>(millionths: &u32, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_f64(f64::from(*millionths) / super::MILLION)

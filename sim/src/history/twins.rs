@@ -1,4 +1,5 @@
-//! [`Twins`]: unknown operations that can take each other's place in an order.
+//! [`Twins`]: unknown operations that can take each other's place in an order. An operation is
+//! *unknown* if its client never saw the outcome, for example after a timeout.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -6,15 +7,15 @@ use std::rc::Rc;
 
 use super::subsets::Subset;
 
-/// The groups of equal unknown operations. A search uses those of one group in the order in which
-/// they began, and so tries no other choice among them.
+/// The groups of equal unknown operations. The search for a linearization tries only the earliest
+/// unused operation of each group.
 ///
 /// A model's operations need not be `Eq`, so they are grouped by their `Debug` text. That text may
 /// hide a difference. So a search compares the effects of twins in each state in which it tries
 /// one, and starts again with [`Twins::none`] if they differ.
 #[derive(Clone)]
 pub(super) struct Twins {
-    /// For each operation, the numbers of its group in rising order.
+    /// For each operation, the indices of all operations in its group, in ascending order.
     groups: Vec<Rc<[usize]>>,
 }
 
@@ -41,7 +42,8 @@ impl Twins {
         self.groups[at].clone()
     }
 
-    /// Returns whether `at` is the first operation of its group that is not in `used`.
+    /// Returns whether `at` is the first operation of its group that is not in `used`. The used
+    /// operations of a group must be its first ones.
     pub(super) fn is_next(&self, at: usize, used: &Subset) -> bool {
         let group = &self.groups[at];
         group.get(group.partition_point(|twin| used.has(*twin))) == Some(&at)

@@ -56,7 +56,7 @@ impl AddressBook {
     }
 
     /// Gives the node of `host` an IPv6 address for the whole simulation.
-    pub(crate) fn is_v6(&mut self, host: HostId) {
+    pub(crate) fn set_ipv6(&mut self, host: HostId) {
         if let Err(place) = self.v6.binary_search(&host) {
             self.v6.insert(place, host);
         }
@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn an_address_is_its_owners_in_either_family_and_mapped() {
         let mut book = AddressBook::new(300);
-        book.is_v6(HostId::new(299));
+        book.set_ipv6(HostId::new(299));
         for host in [0, 1, 255, 256, 299] {
             let home = book.home(HostId::new(host), 7_000);
             assert_eq!(home.is_ipv6(), host == 299, "{home}");

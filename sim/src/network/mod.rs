@@ -1,4 +1,8 @@
 //! The virtual network, which decides whether, when and in what condition each payload arrives.
+//!
+//! It knows three kinds of traffic. A *datagram* is a UDP packet. A *segment* is a packet of a TCP
+//! connection between whole nodes. A *stream payload* is a reliable message between the bare state
+//! machines of the laboratory, which have one ordered stream for each direction of a link.
 
 mod addresses;
 mod bandwidth;
@@ -10,17 +14,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+pub use addresses::{AddressBook, addr, node_at};
+use bandwidth::{BandwidthChange, Bottleneck};
+pub use fault_counts::FaultCounts;
+pub use names::SEEDS;
+pub(crate) use regions::Regions;
+
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::HostClock;
 use crate::base::host::HostId;
 use crate::base::time::SimTime;
 use crate::fault::{Fault, HALF_OPEN_FOR, Nodes, Quality};
-use bandwidth::{BandwidthChange, Bottleneck};
-
-pub use addresses::{AddressBook, addr, node_at};
-pub use fault_counts::FaultCounts;
-pub use names::SEEDS;
-pub(crate) use regions::Regions;
 
 /// The most bytes of datagrams that can wait for a process to read them. Further datagrams are
 /// dropped, as with Linux's default receive buffer.
@@ -37,8 +41,8 @@ pub(crate) const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
 /// The bandwidth that is assumed when sizing the TCP window of an unlimited link, in bytes per
 /// second (1 Gbit/s).
 const BANDWIDTH_USUAL: u32 = 125_000_000;
-/// The most entries in a per-link table. In a larger network, links share entries, which changes
-/// only the random choices that they get.
+/// The most entries in a per-link table. Above 2,048 nodes, several links share one counter, one
+/// burst state and one order of stream payloads.
 const LINKS_MAX: usize = 1 << 22;
 
 /// The delay and damage that the network applies to one copy of a datagram.
@@ -84,9 +88,9 @@ pub struct SegmentFate {
 
 /// The state of the stream faults on one direction between two nodes. Only affected links have one.
 #[derive(Clone, Copy, Debug, Default)]
-struct Trouble {
+struct StreamFailures {
     /// The time until which the stream is half-open, and loses all data.
-    void_until: SimTime,
+    half_open_until: SimTime,
     /// The time of the stream's last reset, or 0. Data sent until then is lost.
     reset_at: SimTime,
 }
@@ -100,19 +104,20 @@ struct Links {
     is_bursting: Vec<bool>,
     /// For each link, the arrival time of its last stream payload, which the next must not
     /// overtake.
-    stream_at: Vec<SimTime>,
+    /// It is in nanoseconds, because a vector of zeros takes no memory until it is written.
+    stream_at: Vec<u64>,
 }
 
 /// An active fault that worsens the quality of some links.
 #[derive(Debug)]
-struct Ill {
+struct LinkFault {
     fault: usize,
     from: Nodes,
     to: Nodes,
     quality: Quality,
 }
 
-impl Ill {
+impl LinkFault {
     /// Returns whether the fault covers the link from `from` to `to`. An empty list of nodes
     /// stands for all nodes.
     fn affects(&self, from: HostId, to: HostId) -> bool {
@@ -153,10 +158,12 @@ pub struct Network {
     nodes: usize,
     links: Links,
     pub(crate) regions: Regions,
-    ills: Vec<Ill>,
-    /// The numbers of the faults under which each transmission of a TCP segment is lost with the
-    /// odds of a datagram. Under the others, a loss delays the segment for 1 to 4 retransmissions
-    /// with equal odds. That is harsher than a real link, and saved plans and tapes rely on it.
+    link_faults: Vec<LinkFault>,
+    /// The numbers of the faults that lose each transmission of a TCP segment separately, as they
+    /// lose datagrams. These are the faults of a story and of a chaos.
+    ///
+    /// For any other fault, one draw adds 1 to 4 retransmissions to a segment. That is harsher than
+    /// a real link, but saved plans and tapes rely on it.
     pub(crate) exact_losses: BTreeSet<usize>,
     cuts: Vec<Cut>,
     /// The nodes that have no file descriptors left, keyed by the number of the fault.
@@ -164,7 +171,7 @@ pub struct Network {
     /// The hosts that lose long packets, each with the greatest length that passes, keyed by the
     /// number of the fault.
     packet_limits: BTreeMap<usize, (HostId, usize)>,
-    troubles: BTreeMap<(HostId, HostId), Trouble>,
+    stream_failures: BTreeMap<(HostId, HostId), StreamFailures>,
     bottlenecks: BTreeMap<(HostId, HostId), Bottleneck>,
     /// The mapping between addresses and hosts.
     pub addresses: AddressBook,
@@ -172,7 +179,7 @@ pub struct Network {
     pub applied: FaultCounts,
     /// The number of times that each other fault family has taken effect: those that affect a
     /// process, a clock, an address or a lookup.
-    applied_elsewhere: BTreeMap<&'static str, u64>,
+    other_fault_counts: BTreeMap<&'static str, u64>,
 }
 
 impl Network {
@@ -184,25 +191,25 @@ impl Network {
             links: Links {
                 sent: vec![0; links],
                 is_bursting: vec![false; links],
-                stream_at: vec![SimTime::ZERO; links],
+                stream_at: vec![0; links],
             },
             regions: Regions::default(),
-            ills: Vec::new(),
+            link_faults: Vec::new(),
             exact_losses: BTreeSet::new(),
             cuts: Vec::new(),
             exhausted: BTreeMap::new(),
             packet_limits: BTreeMap::new(),
-            troubles: BTreeMap::new(),
+            stream_failures: BTreeMap::new(),
             bottlenecks: BTreeMap::new(),
             addresses: AddressBook::new(nodes),
             applied: FaultCounts::default(),
-            applied_elsewhere: BTreeMap::new(),
+            other_fault_counts: BTreeMap::new(),
         }
     }
 
     /// Counts one effect of a fault of `family` on a process, a clock, an address or a lookup.
     pub fn count_fault(&mut self, family: &'static str) {
-        *self.applied_elsewhere.entry(family).or_default() += 1;
+        *self.other_fault_counts.entry(family).or_default() += 1;
     }
 
     /// Applies `fault` if it holds for the whole simulation: a clock offset, which changes `clock`,
@@ -210,7 +217,7 @@ impl Network {
     pub fn install(&mut self, fault: &Fault, clock: &mut HostClock) {
         match *fault {
             Fault::Offset { ms, .. } => clock.step(ms),
-            Fault::Ipv6(node) => self.addresses.is_v6(HostId::new(node)),
+            Fault::Ipv6(node) => self.addresses.set_ipv6(HostId::new(node)),
             _ => return,
         }
         self.count_fault(fault.family());
@@ -241,7 +248,7 @@ impl Network {
     /// omitted.
     pub fn applied_by_family(&self) -> BTreeMap<&'static str, u64> {
         let counted = self.applied.by_family().into_iter().filter(|(_, count)| *count > 0);
-        counted.chain(self.applied_elsewhere.clone()).collect()
+        counted.chain(self.other_fault_counts.clone()).collect()
     }
 
     /// Activates `fault` under the id `number`. Ignores faults that do not concern the network.
@@ -250,7 +257,7 @@ impl Network {
             Fault::Link { from, to, quality } => {
                 let from = from.clone();
                 let to = to.clone();
-                self.ills.push(Ill { fault: number, from, to, quality: *quality });
+                self.link_faults.push(LinkFault { fault: number, from, to, quality: *quality });
             }
             Fault::Cut { from, to, one_way } | Fault::Flap { from, to, one_way, .. } => {
                 let kind = match fault {
@@ -273,7 +280,8 @@ impl Network {
         self.packet_limits.insert(number, (host, len_max));
     }
 
-    /// Returns whether [`Network::limit_packets`] stops a packet of `len` bytes.
+    /// Returns whether [`Network::limit_packets`] stops a packet of `len` bytes. That limit belongs
+    /// to a host, and is separate from the `mtu` of a link.
     pub(crate) fn is_too_long(&self, from: HostId, to: HostId, len: usize) -> bool {
         let mut limits = self.packet_limits.values();
         limits.any(|(host, len_max)| [from, to].contains(host) && len > *len_max)
@@ -290,7 +298,7 @@ impl Network {
 
     /// Deactivates the fault with the id `number`.
     pub fn end(&mut self, number: usize) {
-        self.ills.retain(|ill| ill.fault != number);
+        self.link_faults.retain(|link_fault| link_fault.fault != number);
         self.cuts.retain(|cut| cut.fault != number);
         self.exhausted.remove(&number);
         self.packet_limits.remove(&number);
@@ -347,8 +355,8 @@ impl Network {
         refuses
     }
 
-    /// Returns whether a proxy accepts connections from `from` to `to` while `to` is down, and
-    /// counts the fault if so.
+    /// Returns whether a proxy accepts connections from `from` to `to`, and counts the fault if so.
+    /// Call it only when the process on `to` is down.
     pub fn is_proxied(&mut self, from: HostId, to: HostId) -> bool {
         let is_proxied = self.quality(from, to).proxy;
         self.applied.planes[3] += u64::from(is_proxied);
@@ -404,8 +412,9 @@ impl Network {
         let bits = u32::try_from(len * 8).unwrap_or(u32::MAX);
         let flipped = ask(Site::Corrupt, Odds { per_million: quality.corrupt, most: bits });
         let flips = flipped.checked_sub(1);
-        let cut_off = ask(Site::Truncate, Odds { per_million: quality.truncate, most: bits / 8 });
-        let cut_to = if cut_off > 0 { Some(len - cut_off as usize) } else { None };
+        let bytes_removed =
+            ask(Site::Truncate, Odds { per_million: quality.truncate, most: bits / 8 });
+        let cut_to = if bytes_removed > 0 { Some(len - bytes_removed as usize) } else { None };
         self.applied.corrupted += u64::from(flips.is_some());
         self.applied.truncated += u64::from(cut_to.is_some());
 
@@ -440,39 +449,41 @@ impl Network {
         let (SegmentFate { takes, falls_silent, is_reset }, quality) = self.draw(from, to, 2, ask);
 
         if falls_silent {
-            self.troubles.entry((from, to)).or_default().void_until = now + HALF_OPEN_FOR;
+            self.stream_failures.entry((from, to)).or_default().half_open_until =
+                now + HALF_OPEN_FOR;
         }
-        if let Some(trouble) = self.troubles.get(&(from, to))
-            && trouble.void_until > now
+        if let Some(failures) = self.stream_failures.get(&(from, to))
+            && failures.half_open_until > now
         {
             self.applied.half_open += 1;
-            return StreamFate::Vanishes(trouble.void_until);
+            return StreamFate::Vanishes(failures.half_open_until);
         }
 
         if is_reset {
             self.applied.reset += 1;
             for way in [(from, to), (to, from)] {
-                self.troubles.entry(way).or_default().reset_at = now;
+                self.stream_failures.entry(way).or_default().reset_at = now;
             }
         }
 
         // The payload must not overtake the one before it on this link.
-        let waits = self.stream_waits(now, (from, to), len, quality.bandwidth);
+        let waits = self.enqueue_stream(now, (from, to), len, quality.bandwidth);
         let link = self.link(from, to);
-        let at = (now + waits + takes).max(self.links.stream_at[link] + Duration::from_nanos(1));
-        self.links.stream_at[link] = at;
+        let earliest = SimTime::from_nanos(self.links.stream_at[link] + 1);
+        let at = (now + waits + takes).max(earliest);
+        self.links.stream_at[link] = at.as_nanos();
         StreamFate::Arrives(at)
     }
 
     /// Returns whether the stream from `from` to `to` was reset at or after the time `sent_at`.
     pub fn was_reset(&self, from: HostId, to: HostId, sent_at: SimTime) -> bool {
         // The table is empty unless streams are reset on purpose.
-        if self.troubles.is_empty() {
+        if self.stream_failures.is_empty() {
             return false;
         }
 
-        let Some(trouble) = self.troubles.get(&(from, to)) else { return false };
-        trouble.reset_at != SimTime::ZERO && sent_at <= trouble.reset_at
+        let Some(failures) = self.stream_failures.get(&(from, to)) else { return false };
+        failures.reset_at != SimTime::ZERO && sent_at <= failures.reset_at
     }
 
     /// Draws the delay of one TCP segment, including retransmissions, and whether its connection
@@ -500,7 +511,7 @@ impl Network {
         let (fate, quality) = self.draw(from, to, 1, |key, odds| choices.choose(key, odds));
         self.applied.half_open += u64::from(fate.falls_silent);
         self.applied.reset += u64::from(fate.is_reset);
-        (self.stream_waits(now, (from, to), len, quality.bandwidth), fate)
+        (self.enqueue_stream(now, (from, to), len, quality.bandwidth), fate)
     }
 
     /// Draws whether one transmission of a TCP segment is lost to a fault in `exact_losses`.
@@ -573,9 +584,10 @@ impl Network {
 
         // `loses_segment` draws the losses of the faults in `exact_losses`.
         let harsh = self.quality_under(from, to, |fault| !self.exact_losses.contains(&fault));
-        // The probability that a segment needs retransmissions, of which there are at most four.
-        let worst = harsh.burst.map_or(0, |[.., loss]| loss / 2).max(harsh.loss);
-        let times = ask(Site::Retransmit, Odds { per_million: worst, most: 4 });
+        // A segment needs 1 to 4 retransmissions with this chance. This draw tracks no bursts, so
+        // a burst fault counts as a steady loss at half of its rate within a burst.
+        let chance = harsh.burst.map_or(0, |[.., loss]| loss / 2).max(harsh.loss);
+        let times = ask(Site::Retransmit, Odds { per_million: chance, most: 4 });
         self.applied.retransmitted += u64::from(times > 0);
 
         let falls_silent = ask(Site::HalfOpen, Odds::chance(quality.half_open)) > 0;
@@ -591,7 +603,7 @@ impl Network {
     /// broken one.
     pub fn reset_stream(&mut self, from: HostId, to: HostId) {
         let link = self.link(from, to);
-        self.links.stream_at[link] = SimTime::ZERO;
+        self.links.stream_at[link] = 0;
         self.discard_stream_data(from, to);
     }
 
@@ -601,7 +613,7 @@ impl Network {
     }
 
     /// Returns the time until `len` bytes of a stream are transmitted.
-    fn stream_waits(
+    fn enqueue_stream(
         &mut self,
         now: SimTime,
         way: (HostId, HostId),
@@ -666,13 +678,16 @@ impl Network {
     /// Returns the quality of a link under the active faults whose numbers `counts` accepts.
     fn quality_under(&self, from: HostId, to: HostId, counts: impl Fn(usize) -> bool) -> Quality {
         let delay = self.latency_min(from, to);
-        let sound = Quality { delay, jitter: LATENCY_JITTER, ..Quality::default() };
-        if self.ills.is_empty() {
-            return sound;
+        let baseline = Quality { delay, jitter: LATENCY_JITTER, ..Quality::default() };
+        if self.link_faults.is_empty() {
+            return baseline;
         }
 
-        let ills = self.ills.iter().filter(|ill| ill.affects(from, to) && counts(ill.fault));
-        ills.fold(sound, |quality, ill| quality.worse(&ill.quality))
+        let link_faults = self
+            .link_faults
+            .iter()
+            .filter(|link_fault| link_fault.affects(from, to) && counts(link_fault.fault));
+        link_faults.fold(baseline, |quality, link_fault| quality.worse(&link_fault.quality))
     }
 
     /// Counts a payload on a link, and returns its number, which keys its random choices.
@@ -688,6 +703,7 @@ impl Network {
     fn link(&self, from: HostId, to: HostId) -> usize {
         let low = from.min(to).index();
         let high = from.max(to).index();
+        // The links whose higher host is h fill the slots from h² to h² + 2h.
         let at = high * high + 2 * low + usize::from(from > to);
         at & (self.links.sent.len() - 1)
     }
@@ -701,7 +717,7 @@ fn ask(choices: &mut dyn Choices, key: Key, odds: Odds) -> u32 {
 
 /// Returns the time of one trip. `jitter` is the share of the link's jitter, in 256ths.
 fn latency(quality: &Quality, jitter: u32) -> Duration {
-    quality.delay + quality.jitter * jitter / 256
+    quality.delay.saturating_add(quality.jitter.saturating_mul(jitter) / 256)
 }
 
 #[cfg(test)]

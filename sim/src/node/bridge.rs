@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::runtime::Timer;
+pub(crate) use event_loop::{EventLoop, enter_ended_runtime, is_in_tokio_task};
 
 use super::engine::Inner;
 use super::runtime::{Virtual, VirtualTimer};
@@ -23,8 +24,6 @@ use super::tasks::{Origin, TaskId};
 use super::waiting::WaitingTask;
 use crate::base::host::HostId;
 use crate::base::panics::Panic;
-
-pub(crate) use event_loop::{EventLoop, enter_ended_runtime, is_in_tokio_task};
 
 /// The real time that the engine waits for the jobs of `spawn_blocking` that one poll has queued.
 pub(crate) const BLOCKS_MAX: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 60 });

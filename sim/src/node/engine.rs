@@ -48,8 +48,8 @@ impl Inner {
 pub(crate) enum EngineStep {
     /// A task of this host was polled.
     Ran(HostId),
-    /// Time advanced to the next event, and the event was handled.
-    Advanced,
+    /// The next event was handled, or the story still has work at this instant.
+    Progressed,
     /// No task can run, and no event is due by the given time.
     Idle,
 }
@@ -87,7 +87,8 @@ impl Engine {
         crate::network::addr(host, 0)
     }
 
-    /// Takes the tape: the run's random choices other than 0. Returns `None` if none is recorded.
+    /// Takes the tape, from which the run can be replayed. It holds the random choices that differ
+    /// from the default answer 0. Returns `None` if no tape is recorded.
     pub fn take_tape(&self) -> Option<crate::base::choices::Tape> {
         self.with(|state| state.env.random.choices.take_tape())
     }
@@ -137,7 +138,8 @@ impl Engine {
         waiting::describe(&self.waiting_tasks())
     }
 
-    /// Describes a task that spins. It looks once in each second for which the world stays busy.
+    /// Names a task that spins, as the subject of a sentence for a report. It searches only after
+    /// [`SPINS_AFTER`] of busy virtual time, and then restarts that count.
     pub(crate) fn find_spinning_task(&self) -> Option<String> {
         let mut state = self.inner.state();
         if state.scheduler.busy_for < SPINS_AFTER {
@@ -205,7 +207,7 @@ impl Engine {
 
         // Forget a panic from the drop of a dead process's handlers.
         simulated::take_caught_panic();
-        let done = self.enter_dead(host, || match host {
+        let done = self.enter_host_context(host, || match host {
             Some(host) if runs_programs => {
                 let process = ProgramProcess { world: self.inner.clone(), host };
                 simulated::enter(Arc::new(process), work_in_runtime)
@@ -219,18 +221,23 @@ impl Engine {
         done
     }
 
-    /// Records the panic that chinwag has just caught in code of `host`. It ignores a panic after a
-    /// crash, because a real process would not have run that far.
+    /// Records the panic that chinwag has just caught in code of `host`. It ignores the panic if
+    /// any host has crashed in this poll, because a real process would not have run that far.
     fn record_caught_panic(&self, host: Option<HostId>) {
         let mut state = self.inner.state();
         let mut hosts = HostId::all(state.env.hosts.len());
-        if !hosts.any(|host| state.has_crashed(host)) {
+        if !hosts.any(|other| state.has_crashed(other)) {
             state.diagnostics.caught_panic = panics::last().map(|panic| (host, panic));
         }
     }
 
-    /// Runs `work` on `host` but outside of its tokio runtime, as for a process that has ended.
-    pub(crate) fn enter_dead<T>(&self, host: Option<HostId>, work: impl FnOnce() -> T) -> T {
+    /// Runs `work` with the clocks and the log span of `host`, but does not enter its tokio
+    /// runtime. The code of a process that has ended gets only this context.
+    pub(crate) fn enter_host_context<T>(
+        &self,
+        host: Option<HostId>,
+        work: impl FnOnce() -> T,
+    ) -> T {
         system::enter(host, || self.inner.state().env.now_of(host));
         let moment = self.inner.state().moment(host);
         Scope::new(&self.inner, host).enter(|| moment.enter(work))
@@ -240,8 +247,8 @@ impl Engine {
     pub fn is_any_woken(&self) -> bool {
         let state = &mut *self.inner.state();
         self.inner.wakeups.take(&mut state.scheduler.woken);
-        let has_grown = std::mem::take(&mut state.scheduler.woken.has_grown);
-        has_grown || state.scheduler.woken.story || !state.scheduler.woken.tasks.is_empty()
+        let has_new_work = std::mem::take(&mut state.scheduler.woken.has_new_work);
+        has_new_work || state.scheduler.woken.story || !state.scheduler.woken.tasks.is_empty()
     }
 
     /// Returns whether the test's future is woken, so that [`Engine::poll_story`] will poll it.
@@ -266,7 +273,7 @@ impl Engine {
         let waker = self.inner.wakeups.story();
         let polled = self.enter(None, || story.poll(&mut Context::from_waker(&waker)));
 
-        let has_yielded = self.inner.wakeups.has_story();
+        let has_yielded = self.inner.wakeups.has_story_wakeup();
         self.inner.state().scheduler.story_yields.record_poll(has_yielded);
         self.run_deferred();
 
@@ -283,9 +290,11 @@ impl Engine {
         let turn = match self.pick_task(until) {
             Some(running) => self
                 .enter_for(Entry::Task(running.id), Some(running.host), || self.poll_task(running)),
-            None if is_story_active => EngineStep::Advanced,
-            None if self.inner.state().scheduler.story_yields.hold_time() => EngineStep::Advanced,
-            None if self.inner.state().handle_next_event(until) => EngineStep::Advanced,
+            None if is_story_active => EngineStep::Progressed,
+            None if self.inner.state().scheduler.story_yields.take_free_yield() => {
+                EngineStep::Progressed
+            }
+            None if self.inner.state().handle_next_event(until) => EngineStep::Progressed,
             None => EngineStep::Idle,
         };
 
@@ -308,6 +317,7 @@ impl Engine {
     fn pump_story(&self) -> bool {
         let is_due = self.inner.wakeups.take_story_pump();
         if is_due {
+            // Entering the runtime for this reason polls one ready tokio task.
             self.enter_for(Entry::StoryPump, None, || ());
         }
 
@@ -329,8 +339,8 @@ impl Engine {
         // Unwind safety: a future that has panicked is dropped and never polled again.
         let polled = catch_unwind(AssertUnwindSafe(|| running.future.as_mut().poll(&mut cx)));
         if let Ok(Poll::Pending) = polled {
-            let ended = self.inner.state().scheduler.tasks.keep(running);
-            discard(ended);
+            let future_if_killed = self.inner.state().scheduler.tasks.keep(running);
+            discard(future_if_killed);
             return EngineStep::Ran(host);
         }
 
@@ -377,7 +387,7 @@ impl Engine {
     /// Drops `tasks` of a process that has ended. Their destructors cannot use a disk.
     fn discard_dead(&self, host: Option<HostId>, tasks: impl Sized) {
         self.inner.state().scheduler.is_discarding = true;
-        self.enter_dead(host, || discard(tasks));
+        self.enter_host_context(host, || discard(tasks));
         self.inner.state().scheduler.is_discarding = false;
     }
 }
@@ -386,8 +396,9 @@ impl Drop for Engine {
     fn drop(&mut self) {
         self.end_tokio(None);
         let hosts = self.inner.state().env.hosts.len();
+        let sends_reset = false;
         for host in HostId::all(hosts) {
-            self.kill(host, false);
+            self.kill(host, sends_reset);
         }
 
         // Node handles may outlive the engine. They must not keep its wakers alive.

@@ -267,7 +267,7 @@ impl Files {
     /// Changes a synced byte, which `place` selects, in a file that has no such damage yet. Returns
     /// a description, or `None` if there is no such file.
     pub(crate) fn damage_byte(&mut self, place: u64) -> Option<String> {
-        let is_intact = |file: &Inode| !file.has_damaged_byte && file.contents.synced_len() > 0;
+        let is_intact = |file: &Inode| !file.has_damaged_byte && file.contents.common_len() > 0;
         let intact = Vec::from_iter(self.names.iter().filter(|(_, id)| is_intact(&self.files[id])));
         if intact.is_empty() {
             return None;
@@ -276,7 +276,7 @@ impl Files {
         let mut rng = Rng::new(place);
         let (path, id) = intact[rng.index(intact.len())];
         let file = self.files.get_mut(id).expect("a file with a name is kept");
-        let at = rng.index(file.contents.synced_len());
+        let at = rng.index(file.contents.common_len());
         let bit: u8 = 1 << rng.below(8);
 
         file.contents.flip(at, bit);

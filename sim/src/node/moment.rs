@@ -11,8 +11,9 @@ thread_local! {
 /// The seed, host and virtual time of the code that a simulation runs.
 ///
 /// All such code runs in a `tracing` span `sim` with these three fields, whose target is
-/// `chinwag_sim`. A log line inside a nested span shows the values from when that span was opened.
-/// To get the exact moment on every line, use this type as the subscriber's timer:
+/// `chinwag_sim`. A span of your own that lives across an `.await` keeps its first `sim` parent, so
+/// its lines show an old time. To get the exact moment on every line, use this type as the
+/// subscriber's timer:
 ///
 /// ```
 /// use chinwag_sim::check::Moment;
@@ -29,7 +30,7 @@ thread_local! {
 pub struct Moment {
     /// The seed of the run.
     pub seed: u64,
-    /// The index of the host, or `None` in the test function itself.
+    /// The index of the host, or `None` in the story (the test's own async function).
     pub host: Option<u32>,
     /// The true time since the simulation began, free of any host's clock error.
     pub time: Duration,
@@ -53,7 +54,8 @@ impl Moment {
 
         let _restore = Restore(CURRENT.replace(Some(self)));
         let Self { seed, host, time } = self;
-        // The span has the error level, so that it is enabled whenever any log line is.
+        // The span has the error level, so that it is enabled whenever any log line is. It has no
+        // parent, so that a host's lines do not inherit the spans of the test.
         tracing::error_span!(target: "chinwag_sim", parent: None, "sim", seed, host, ?time)
             .in_scope(work)
     }

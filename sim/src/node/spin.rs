@@ -1,5 +1,5 @@
-//! Recognises a task that *spins*: it is always ready, and never waits. Times are nanoseconds of
-//! true time, of which each poll takes a microsecond while the world is busy.
+//! Recognises a task that *spins*: it is always ready, and never waits. Each poll takes a
+//! microsecond of true time while the world is busy.
 
 use std::time::Duration;
 

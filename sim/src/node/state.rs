@@ -1,10 +1,9 @@
 //! [`State`]: all parts of a node-level simulation. It is one value behind one lock, and passes
 //! each event to the part that it concerns.
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use chinwag::__private::simulated::StartedMember;
 use chinwag_core::membership::{Event, Snapshot};

@@ -52,7 +52,7 @@ pub(crate) struct Woken {
     /// Whether the test's own future was woken. That future runs on no host.
     pub(crate) story: bool,
     /// Whether a task was spawned.
-    pub(crate) has_grown: bool,
+    pub(crate) has_new_work: bool,
 }
 
 impl Wakeups {
@@ -60,11 +60,11 @@ impl Wakeups {
         let mut woken = lock(&self.woken);
         into.tasks.append(&mut woken.tasks);
         into.story |= std::mem::take(&mut woken.story);
-        into.has_grown |= std::mem::take(&mut woken.has_grown);
+        into.has_new_work |= std::mem::take(&mut woken.has_new_work);
     }
 
     /// Returns whether the test's future was woken since the last call of `take`.
-    pub(super) fn has_story(&self) -> bool {
+    pub(super) fn has_story_wakeup(&self) -> bool {
         lock(&self.woken).story
     }
 
@@ -118,7 +118,7 @@ impl Wakeups {
     pub(crate) fn wait(&self) {
         let woken = lock(&self.woken);
         let is_quiet =
-            |woken: &mut Woken| woken.tasks.is_empty() && !woken.story && !woken.has_grown;
+            |woken: &mut Woken| woken.tasks.is_empty() && !woken.story && !woken.has_new_work;
         drop(self.condvar.wait_while(woken, is_quiet).unwrap_or_else(PoisonError::into_inner));
     }
 
@@ -140,7 +140,7 @@ impl Wakeups {
 
     /// Wakes the executor because a task was spawned. It does not wake the test's future.
     pub(crate) fn wake_world(&self) {
-        lock(&self.woken).has_grown = true;
+        lock(&self.woken).has_new_work = true;
         self.notify();
     }
 

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::checker::groups::groups;
 use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_sim::__internals::checker::Oracle;
 use chinwag_sim::__internals::checker::agreement::HostView;
 use chinwag_sim::__internals::checker::deaths::converges_within;
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::views::id;
-use chinwag_sim::__internals::checker::{Check, Violation};
+use chinwag_sim::__internals::checker::{Check, Oracle, Violation};
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::{AddressBook, FIRST_PORT};
+
+use crate::checker::groups::groups;
 
 /// The interval between two checks for convergence.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -4,8 +4,7 @@
 use chinwag_core::clock::Timestamp;
 use chinwag_core::time::WallTime;
 use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::checker::Oracle;
-use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, ensure};
 
 /// The extra microseconds by which a timestamp may lead the wall clock. More than 4,096 timestamps
 /// in a microsecond carry into the time part, but no simulation comes near this allowance.

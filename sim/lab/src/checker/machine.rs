@@ -4,8 +4,7 @@
 use chinwag_core::membership::{Plane, STREAM_LEN_MAX, Stats};
 use chinwag_core::time::Instant;
 use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::checker::Oracle;
-use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, ensure};
 
 /// The most timeouts that a state machine may handle at one instant. One timeout does all the work
 /// that is due, but an input may set a few more timers.

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chinwag_core::membership::{Cause, Config, Event, Member, State};
 use chinwag_core::time::Instant;
 use chinwag_sim::__internals::base::host::HostId;
-use chinwag_sim::__internals::checker::Oracle;
-use chinwag_sim::__internals::checker::{Check, ensure};
+use chinwag_sim::__internals::checker::{Check, Oracle, ensure};
 
 /// The oracle for the length of suspicions. It holds the start of each open suspicion, by the
 /// suspecting node's clock.

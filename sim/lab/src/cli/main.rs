@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anstream::{eprintln, println};
+use chinwag_core::time::nanos;
 use chinwag_lab::search::args;
 use chinwag_lab::search::case::{self, Case};
 use chinwag_lab::search::explore::{Search, search};
@@ -396,7 +397,7 @@ fn show_plan(plan: &Plan) {
 
 fn show_search(found: &Search, wall_s: f64, unreached: &[&str], failures: &[Value], as_json: bool) {
     let Search { seeds, events, hash, healed_max, healed_sum, false_deaths, excused, .. } = found;
-    let healed_mean = healed_sum.as_secs_f64() / (*seeds).max(1) as f64;
+    let healed_mean = Duration::from_nanos(nanos(*healed_sum) / (*seeds).max(1)).as_secs_f64();
 
     if as_json {
         let report = json!({

@@ -41,13 +41,13 @@ pub(super) struct QuarantineArgs {
 /// healthy member was declared dead in the first, and no member was quarantined in the second.
 pub(super) fn command(args: &QuarantineArgs) -> bool {
     let config = args::preset(&args.preset).expect("the command line takes no other");
-    let is_healthy = bad_links(args, &config);
+    let has_passed = bad_links(args, &config);
     if args.runs == 0 {
-        return is_healthy;
+        return has_passed;
     }
 
     println!();
-    troubles(args, &config) && is_healthy
+    troubles(args, &config) && has_passed
 }
 
 fn bad_links(args: &QuarantineArgs, config: &Config) -> bool {
@@ -59,7 +59,7 @@ fn bad_links(args: &QuarantineArgs, config: &Config) -> bool {
         Some(&last) => format!("{:.1} s", last.as_secs_f64()),
         None => "-".to_owned(),
     };
-    let mut is_healthy = true;
+    let mut has_passed = true;
     for (name, link) in quarantine::LINKS {
         let members = (args.members, bad);
         let report = quarantine::measure(config, members, link, args.span, args.seed);
@@ -73,9 +73,9 @@ fn bad_links(args: &QuarantineArgs, config: &Config) -> bool {
             last(&report.back),
             report.well_dead
         );
-        is_healthy &= report.well_dead == 0;
+        has_passed &= report.well_dead == 0;
     }
-    is_healthy
+    has_passed
 }
 
 fn troubles(args: &QuarantineArgs, config: &Config) -> bool {
@@ -83,7 +83,7 @@ fn troubles(args: &QuarantineArgs, config: &Config) -> bool {
     println!("| what all members have; who was in quarantine | {heads} |");
     println!("|---|{}", "---|".repeat(WELL_MEMBERS.len()));
 
-    let mut is_healthy = true;
+    let mut has_passed = true;
     for (name, trouble) in quarantine::TROUBLES {
         let out = WELL_MEMBERS.map(|members| {
             let seeds = args.seed..args.seed + args.runs;
@@ -92,7 +92,7 @@ fn troubles(args: &QuarantineArgs, config: &Config) -> bool {
             out.sum::<usize>()
         });
         println!("| {name} | {} |", out.map(|out| out.to_string()).join(" | "));
-        is_healthy &= out == [0; WELL_MEMBERS.len()];
+        has_passed &= out == [0; WELL_MEMBERS.len()];
     }
-    is_healthy
+    has_passed
 }

@@ -120,7 +120,7 @@ fn end_in_turn(
         let left = members - (place / ends.at_once + 1) * ends.at_once;
         let wanted = if ends.known_to_all { left } else { members / 2 };
         // A death that too few members have declared counts as never detected.
-        times.push(known.get(wanted - 1).copied().unwrap_or(Duration::MAX));
+        times.push(known.get(wanted - 1).copied().unwrap_or(SimTime::NEVER.elapsed()));
     }
     times
 }

@@ -32,14 +32,14 @@ use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::choices::{Choices, Key, Odds, Site};
 use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
 use chinwag_sim::__internals::checker::{Check, Oracle, Violation};
+use cluster::Cluster;
 use serde_json::{Value, json};
 
 use crate::checker::mutant::Mutant;
-use cluster::Cluster;
 
 /// The most steps allowed for the initial join. A fault-free cluster of three needs far fewer.
 const JOIN_STEPS_MAX: usize = 10_000;
-/// The nanoseconds, by its own clocks, in which a cluster must converge once faults end. That is
+/// The time, by its own clocks, in which a cluster must converge once faults end. That is
 /// enough for a reconnection or two, and an exchange of member tables.
 const HEALS_WITHIN: Duration = Duration::from_secs(300);
 

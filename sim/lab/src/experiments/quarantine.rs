@@ -73,7 +73,7 @@ pub const TROUBLES: [(&str, Trouble); 10] = [
     ("half of all refuse connections", Trouble::Refuses),
 ];
 
-/// The results of a run with bad links. Times are.
+/// The results of a run with bad links.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// For each bad member that dropped out, the time from the start of the fault until no healthy

@@ -31,7 +31,7 @@ impl World {
         self.hosts.iter().filter_map(|host| host.machine.as_ref())
     }
 
-    /// Returns the time between the earliest and the latest wall clock of healthy nodes.
+    /// Returns the nanoseconds between the earliest and the latest wall clock of healthy nodes.
     pub(crate) fn clock_skew(&self) -> u64 {
         let well = self.hosts.iter().filter(|host| host.is_healthy());
         let walls = well.map(|host| host.clock.read(self.now).wall.as_nanos());

@@ -11,8 +11,7 @@ use chinwag_core::time::Now;
 use chinwag_sim::__internals::base::clock::HostClock;
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_sim::__internals::fault::Conditions;
-use chinwag_sim::__internals::fault::Impostor;
+use chinwag_sim::__internals::fault::{Conditions, Impostor};
 use chinwag_sim::__internals::network::{FIRST_PORT, INBOX_LEN_MAX, addr};
 
 /// The most payloads kept for reuse. An idle cluster of 1,000 nodes has fewer in flight. Buffers

@@ -128,7 +128,7 @@ struct StreamFailed {
 /// A record that one node has declared another node dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeclaredDeath {
-    /// The time of the declaration, in nanoseconds of true time.
+    /// The time of the declaration.
     pub at: SimTime,
     /// The index of the node that declared the death.
     pub observer: HostId,
@@ -241,7 +241,7 @@ impl World {
                 _ => {
                     let Some((at, what)) = self.queue.pop(until) else { break };
                     self.now = at;
-                    self.handle_next_event(what)?;
+                    self.handle_event(what)?;
                 }
             }
         }
@@ -250,7 +250,7 @@ impl World {
         Ok(())
     }
 
-    fn handle_next_event(&mut self, what: WorldEvent) -> Check {
+    fn handle_event(&mut self, what: WorldEvent) -> Check {
         match what {
             WorldEvent::Arrive(payload) => self.arrive(payload),
             WorldEvent::Start(node) => {
@@ -408,7 +408,7 @@ impl World {
     fn seeds(&self) -> Vec<std::net::SocketAddr> {
         self.all_hosts()
             .take(self.setup.seeds)
-            .map(|node| self.network.addresses.home(HostId::new(node.get()), FIRST_PORT))
+            .map(|node| self.network.addresses.home(node, FIRST_PORT))
             .collect()
     }
 

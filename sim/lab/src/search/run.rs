@@ -16,8 +16,7 @@ use chinwag_sim::__internals::checker::deaths::{Detection, converges_within};
 use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::checker::tally::{EVENT_NAMES, Tally};
 use chinwag_sim::__internals::checker::{Check, Oracle, Violation, ensure};
-use chinwag_sim::__internals::fault::Plan;
-use chinwag_sim::__internals::fault::swarm;
+use chinwag_sim::__internals::fault::{Plan, swarm};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -342,7 +341,7 @@ impl RunOutcome {
 }
 
 /// Returns the `percent` percentile of `times` in seconds, or `None` if there are none. `times`
-/// must be nanoseconds in ascending order.
+/// must be in ascending order.
 pub fn percentile(times: &[Duration], percent: usize) -> Option<f64> {
     let index = times.len().saturating_sub(1) * percent / 100;
     times.get(index).map(|&at| at.as_secs_f64())

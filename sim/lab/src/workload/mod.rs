@@ -1,26 +1,8 @@
 //! The standard workload: simulated users make calls of every kind between all nodes, and
 //! repeatedly add and remove a service.
 //!
-//! # Oracles
-//!
 //! The workload has calls, one-way messages and streams of up to 8 MiB. Some of its tasks leave
-//! calls unpolled, drop them at any wait, block threads, and call the node from `Drop`. A run under
-//! it adds these oracles to those of membership:
-//!
-//! | oracle | what must hold |
-//! |---|---|
-//! | `rpc_once` | a call ends once, and runs at most once |
-//! | `rpc_never_ran` | a call never runs if its status says so |
-//! | `rpc_deadline` | a call ends by its deadline |
-//! | `rpc_answer`, `rpc_chunks` | answers and chunks arrive whole, once and in order |
-//! | `rpc_removed`, `services` | no call begins on a removed service, and no service is lost |
-//! | `rpc_pending`, `rpc_handlers` | after the faults, nothing is left waiting |
-//! | `rpc_heals` | after the faults, everybody can call everybody |
-//! | `progress` | from 30 s after the last fault, every polled call moves at least every 10 s |
-//! | `who_is_reached` | a call reaches only a run that its caller's membership held |
-//! | `leave` | a leave loses no call before the drain timeout |
-//! | `start`, `panic` | nodes start, and never panic |
-//! | `shutdown`, `leaks` | nodes end within 2 s, without leaking tasks or sockets |
+//! calls unpolled, drop them at any wait, block threads, and call the node from `Drop`.
 
 mod oddities;
 mod streams;

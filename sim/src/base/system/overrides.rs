@@ -8,7 +8,8 @@
 #![expect(clippy::missing_safety_doc, reason = "each has the contract of its namesake in libc")]
 
 use std::ffi::{c_int, c_long, c_uint, c_void};
-use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicPtr};
 use std::time::Duration;
 
 pub use libc::{timespec, timeval};

@@ -1,4 +1,7 @@
-//! Checks, numbers and schedules the faults of a story. A replay token names them by these numbers.
+//! Checks, numbers and schedules the faults of a story.
+//!
+//! A replay token names faults by these numbers. They are not the indices in the cluster's plan,
+//! because a fault that a replay omits still uses up a number.
 
 use std::time::Duration;
 
@@ -8,8 +11,7 @@ use crate::check::hosts::no_host;
 use crate::check::world::Swarm;
 use crate::checker::finding::Finding;
 use crate::checker::{Check, Oracle, Violation};
-use crate::fault::swarm;
-use crate::fault::{Fault, Mistake, Scheduled};
+use crate::fault::{Fault, Mistake, Scheduled, swarm};
 
 /// The source of a fault.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,12 +35,14 @@ impl StoryRun<'_> {
             self.world.warn(Mistake::InThePast, &fault, fault.timed.at);
         }
 
+        // `check` fails at its end if each partition of all seeds has an empty side.
         self.partitions.add(&fault.timed.fault);
         self.add(fault, Origin::Story);
         Ok(())
     }
 
-    /// Fails if `fault` can have no effect, because it names a host that does not exist.
+    /// Fails if a fault of one host names a host that does not exist. Also fails if a fault between
+    /// hosts has a side on which no host exists, unless the story tolerates that.
     fn check_hosts_of(&self, fault: &Fault) -> Check {
         let hosts = self.cluster.setup.nodes;
         let (from, to) = fault.hosts();
@@ -50,7 +54,8 @@ impl StoryRun<'_> {
             return Err(Violation { oracle: Oracle::Test, detail: no_host(host, hosts) });
         }
 
-        // A fault between nodes has an effect as long as one host of each side exists.
+        // A fault between nodes has an effect as long as one host of each side exists. Hosts are
+        // numbered without gaps, so it is enough to check the lowest host of a side.
         let mut lowest = [from, to].into_iter().filter_map(|side| side.into_iter().min());
         let Some(host) = lowest.find(is_missing) else { return Ok(()) };
         self.cluster.judge().fail_unless_tolerated(Finding::EmptyPartition, &no_host(host, hosts))
@@ -77,28 +82,28 @@ impl StoryRun<'_> {
         }
     }
 
-    /// Numbers a fault, and schedules as much of it as the replay token keeps.
-    pub(super) fn add(&mut self, mut timed: Scheduled, origin: Origin) {
+    /// Numbers a fault, and schedules it. The replay token may omit, shorten or weaken the fault.
+    pub(super) fn add(&mut self, mut scheduled: Scheduled, origin: Origin) {
         if self.cluster.processes.are_programs() {
-            let possible = without_builder(&timed.timed.fault);
-            if origin == Origin::Story && possible.as_ref() != Some(&timed.timed.fault) {
-                self.world.warn(Mistake::NeedsBuilder, &timed, timed.timed.at);
+            let possible = adapt_to_program(&scheduled.timed.fault);
+            if origin == Origin::Story && possible.as_ref() != Some(&scheduled.timed.fault) {
+                self.world.warn(Mistake::NeedsBuilder, &scheduled, scheduled.timed.at);
             }
             let Some(possible) = possible else { return };
-            timed.timed.fault = possible;
+            scheduled.timed.fault = possible;
         }
 
         let number = self.take_number(origin);
-        if let Some(kept) = &self.input.token.kept {
-            let Some(kept) = kept.iter().find(|kept| kept.number == number) else { return };
-            timed = kept.applied(timed);
+        if let Some(kept_faults) = &self.input.token.kept {
+            let Some(kept) = kept_faults.iter().find(|kept| kept.number == number) else { return };
+            scheduled = kept.applied(scheduled);
         }
 
-        self.faults.insert(number, timed.clone());
+        self.faults.insert(number, scheduled.clone());
         self.numbers_in_cluster.insert(number, self.cluster.faults.next_number());
         match origin {
-            Origin::Drawn => self.cluster.schedule_drawn(timed),
-            Origin::Story => self.cluster.schedule_own(timed),
+            Origin::Drawn => self.cluster.schedule_drawn(scheduled),
+            Origin::Story => self.cluster.schedule_own(scheduled),
         }
     }
 
@@ -115,7 +120,7 @@ impl StoryRun<'_> {
 
 /// Adapts `fault` to a host whose program builds its own node. Removes the effects that need a
 /// change to the node's builder, and returns `None` if the whole fault needs one.
-fn without_builder(fault: &Fault) -> Option<Fault> {
+fn adapt_to_program(fault: &Fault) -> Option<Fault> {
     match *fault {
         Fault::Twin { .. } | Fault::Foreign(_) => None,
         Fault::Crash { node, .. } => Some(Fault::Crash { node, moves: false, keeps_clock: false }),

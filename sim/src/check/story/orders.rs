@@ -144,7 +144,7 @@ impl StoryRun<'_> {
         for host in old.into_keys() {
             if self.cluster.node(host).is_none() {
                 if let Some(hook) = &on_end {
-                    self.cluster.engine.enter_dead(Some(host), || hook(host));
+                    self.cluster.engine.enter_host_context(Some(host), || hook(host));
                 }
                 self.cluster.exit_if_ordered(host);
             }

@@ -32,7 +32,7 @@ pub trait Auditor: Send {
 
     /// Runs the workload's oracles after a poll of a task. `is_healthy` tells whether a host is
     /// healthy.
-    fn check(&mut self, _now: SimTime, _is_well: &dyn Fn(HostId) -> bool) -> Check {
+    fn check(&mut self, _now: SimTime, _is_healthy: &dyn Fn(HostId) -> bool) -> Check {
         Ok(())
     }
 }

@@ -127,8 +127,10 @@ impl Cluster {
             Action::StallTasks => self.engine.with(|state| {
                 state.stalls.end_fault(&mut state.env, &mut state.timers, host, number);
             }),
-            Action::CutInWrite { .. } if self.faults.crashes_due.contains(&number) => {
-                self.faults.crashes_due.remove(&number);
+            Action::CutInWrite { .. }
+                if self.faults.power_cuts_awaiting_write.contains(&number) =>
+            {
+                self.faults.power_cuts_awaiting_write.remove(&number);
                 self.engine.with(|state| state.disks.of(host).disarm_power_cut(number));
                 // Another power cut may have waited behind this one.
                 self.arm_power_cut(host);
@@ -141,7 +143,7 @@ impl Cluster {
     /// the world builds cannot crash in its start, so its cuts are disarmed until it runs.
     pub(super) fn arm_power_cut(&self, host: HostId) {
         let can_crash = self.processes.are_programs() || self.survey().runs(host);
-        let due = self.faults.crashes_due.iter().copied();
+        let due = self.faults.power_cuts_awaiting_write.iter().copied();
 
         for number in due.filter(|number| self.faults.of_chaos(*number).is_some()) {
             let timed = self.faults.timed(number);

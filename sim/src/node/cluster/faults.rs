@@ -1,6 +1,7 @@
 //! [`Faults`]: the plan of a run, and how far each of its faults has come.
 //!
-//! A fault's *number* is its index in the plan.
+//! A fault's *number* is its index in the plan. A *story* is the async function of a test. It names
+//! faults itself, or lets a *chaos* or a *swarm* draw them at random. It ends them with `calm`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,8 +10,8 @@ use crate::base::host::HostId;
 use crate::base::time::SimTime;
 use crate::fault::{Action, Fault, FaultKind, HostFault, OfChaos, Plan, Scheduled, Timed, Trigger};
 
-/// The time after which a step of a rolling restart checks again whether it may begin.
-const TURN_CHECKED_EVERY: Duration = Duration::from_millis(100);
+/// The time by which a rolling restart postpones a host's leave that may not begin yet.
+const RESTART_POSTPONEMENT: Duration = Duration::from_millis(100);
 
 /// The faults of a run, and the operator's actions.
 #[derive(Default)]
@@ -19,12 +20,12 @@ pub(crate) struct Faults {
     /// The entry of each fault, by its number.
     entries: Vec<Entry>,
     /// The numbers of the power cuts that are waiting for a disk write to trigger them.
-    pub(super) crashes_due: BTreeSet<usize>,
+    pub(super) power_cuts_awaiting_write: BTreeSet<usize>,
     /// The number of faults of each kind that chaos has begun.
     pub(crate) begun: BTreeMap<FaultKind, u64>,
-    /// The host that a rolling restart has asked to leave last.
+    /// The host that a rolling restart has most recently asked to leave.
     pub(super) restarted_last: Option<HostId>,
-    /// The one host on which bytes are damaged.
+    /// The only host whose disk chaos may corrupt, so that the copies on other hosts stay intact.
     pub(super) damaged_host: Option<HostId>,
     /// The time at which an incident last ended.
     pub(super) incident_ended_at: SimTime,
@@ -45,12 +46,14 @@ pub(super) enum Source {
 
 /// The facts about one fault that the plan lacks.
 struct Entry {
-    /// The fault of a host for which the plan holds a placeholder.
+    /// The real fault, if [`Fault`] cannot express it. The plan then holds a placeholder, which the
+    /// oracles treat in the same way.
     of_host: Option<HostFault>,
+    /// The kind, action and trigger of the fault, if a chaos has drawn it.
     of_chaos: Option<OfChaos>,
     source: Source,
     /// Whether the fault has a trigger that has not fired.
-    is_unfired: bool,
+    awaits_trigger: bool,
     has_begun: bool,
     /// Whether the fault has ended, or will never begin.
     is_over: bool,
@@ -69,7 +72,7 @@ impl Faults {
             of_host,
             of_chaos,
             source,
-            is_unfired: of_chaos.is_some_and(|mark| mark.trigger.is_some()),
+            awaits_trigger: of_chaos.is_some_and(|mark| mark.trigger.is_some()),
             has_begun: false,
             is_over: false,
         });
@@ -103,8 +106,8 @@ impl Faults {
         self.entries[number].source == Source::Drawn
     }
 
-    /// Returns whether fault `number` can excuse a program's failure. A leave cannot, nor can a
-    /// fault that is part of a healthy host's life.
+    /// Returns whether fault `number` can excuse a program's failure. An operation, such as a
+    /// leave, cannot. Nor can a background fault, which healthy hosts have too.
     pub(super) fn is_incident(&self, number: usize) -> bool {
         let is_background = self.of_chaos(number).is_some_and(|mark| mark.kind.is_background());
         !is_background && !self.timed(number).fault.is_operation()
@@ -137,13 +140,13 @@ impl Faults {
     /// Returns the trigger of fault `number`, if it has not fired yet.
     pub(super) fn unfired_trigger(&self, number: usize) -> Option<Trigger> {
         let entry = &self.entries[number];
-        if entry.is_unfired { entry.of_chaos?.trigger } else { None }
+        if entry.awaits_trigger { entry.of_chaos?.trigger } else { None }
     }
 
-    /// Returns whether a step for the end of fault `number` still applies. A fault that was
-    /// postponed, or waits for its trigger, gets another step.
+    /// Returns whether a queued end event of fault `number` still applies. A fault that was
+    /// postponed, or waits for its trigger, gets a new end event.
     pub(super) fn is_end_due(&self, number: usize, now: SimTime) -> bool {
-        now >= self.timed(number).until && !self.entries[number].is_unfired
+        now >= self.timed(number).until && !self.entries[number].awaits_trigger
     }
 
     pub(super) fn set_begun(&mut self, number: usize) {
@@ -155,22 +158,22 @@ impl Faults {
         self.entries[number].is_over = true;
     }
 
-    /// Moves fault `number` to a later time, and returns whether that is still `before` the given
-    /// one. Otherwise the fault is dropped.
-    pub(super) fn postpone(&mut self, number: usize, before: SimTime) -> bool {
+    /// Delays fault `number`, and returns whether it still begins before `deadline`. Otherwise the
+    /// fault is dropped.
+    pub(super) fn postpone(&mut self, number: usize, deadline: SimTime) -> bool {
         let timed = &mut self.plan.faults[number];
-        timed.at += TURN_CHECKED_EVERY;
-        timed.until = before.min(timed.until + TURN_CHECKED_EVERY);
+        timed.at += RESTART_POSTPONEMENT;
+        timed.until = deadline.min(timed.until + RESTART_POSTPONEMENT);
 
-        let is_in_time = timed.at < before;
+        let is_in_time = timed.at < deadline;
         if !is_in_time {
             self.set_over(number);
         }
         is_in_time
     }
 
-    /// Moves fault `number` to the time that its trigger has decided `now`, and returns the
-    /// trigger. `point` is the point that has fired it, if any.
+    /// Fires the trigger of fault `number`, and returns it. The fault then begins after the
+    /// trigger's delay. `point` names the place in the program that has fired it, if any.
     pub(super) fn fire(
         &mut self,
         number: usize,
@@ -178,7 +181,7 @@ impl Faults {
         point: Option<&'static str>,
     ) -> Trigger {
         let entry = &mut self.entries[number];
-        entry.is_unfired = false;
+        entry.awaits_trigger = false;
         let mark = entry.of_chaos.as_mut();
         let trigger = mark.and_then(|mark| mark.trigger.as_mut()).expect("only a trigger fires");
         trigger.at_point.name = point;
@@ -219,8 +222,8 @@ impl Faults {
         self.incident_ended_at <= time && !self.active().any(|(number, _)| self.is_incident(number))
     }
 
-    /// Returns whether a loss that is not over yet has `spare` as its replacement.
-    pub(super) fn reserves(&self, spare: HostId) -> bool {
+    /// Returns whether a `LostHost` fault that is not over has `spare` as its replacement.
+    pub(super) fn is_spare_reserved(&self, spare: HostId) -> bool {
         let mut numbers = 0..self.next_number();
         numbers.any(|number| self.action(number) == Action::Loss { spare } && !self.is_over(number))
     }

@@ -97,7 +97,7 @@ impl Cluster {
             (Action::LateStart, _) => self.processes[host].crashed_by = Some(number),
             (Action::Loss { .. }, _) => self.lose(host, number),
             (Action::CutInWrite { .. }, _) => {
-                self.faults.crashes_due.insert(number);
+                self.faults.power_cuts_awaiting_write.insert(number);
                 self.arm_power_cut(host);
             }
             (Action::VarySyncs, HostFault::Disk(DiskFault::SlowSyncs(time))) => {
@@ -133,7 +133,7 @@ impl Cluster {
                 self.engine.with(|state| state.env.network.limit_packets(number, host, len));
             }
             HostFault::PowerOffInWrite if self.survey().runs(host) => {
-                self.faults.crashes_due.insert(number);
+                self.faults.power_cuts_awaiting_write.insert(number);
                 self.engine.with(|state| {
                     state.disks.of(host).arm_power_cut(&mut state.env, number);
                     state.env.schedule(state.env.now + WAITS_FOR_WRITE, Step::Crash(number));
@@ -145,7 +145,7 @@ impl Cluster {
 
     /// Crashes the host now, if fault `number` is a power cut that still waits for a disk write.
     pub(super) fn crash_if_due(&mut self, number: usize) {
-        if !self.faults.crashes_due.remove(&number) {
+        if !self.faults.power_cuts_awaiting_write.remove(&number) {
             return;
         }
         let Some(host) = self.faults.timed(number).fault.host() else { return };

@@ -103,7 +103,7 @@ impl<'a> Survey<'a> {
         let mut hosts = Hosts { count: all.len(), targets: Vec::new(), spares: Vec::new() };
 
         for host in all.filter(|host| !chaos.exempt.contains(&host.get())) {
-            if self.processes.is_in_service(host) || self.faults.reserves(host) {
+            if self.processes.is_in_service(host) || self.faults.is_spare_reserved(host) {
                 hosts.targets.push(host.get());
             } else if !self.processes.is_lost(host) && !self.engine.is_shared(host) {
                 hosts.spares.push(host.get());

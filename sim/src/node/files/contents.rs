@@ -8,7 +8,8 @@ use crate::base::choices::Odds;
 
 /// The bytes in a sector, the unit in which a disk writes.
 pub(super) const SECTOR_LEN: usize = 512;
-/// The odds that a power cut damages a file with unsynced changes, in one of three ways.
+/// The odds that a power cut damages a file with unsynced changes. The answer 1 loses all changes,
+/// 2 loses the latest ones, and 3 loses random sectors.
 const DAMAGE: Odds = Odds { per_million: 900_000, most: 3 };
 
 /// The contents of one file, in the page cache and on the disk.
@@ -40,6 +41,7 @@ impl Contents {
         &self.cached
     }
 
+    /// Writes `bytes` at the offset `at`. They must not be empty.
     pub(super) fn write(&mut self, at: usize, bytes: &[u8]) {
         self.change(Change::Write { at, bytes: bytes.to_vec() });
     }
@@ -56,8 +58,9 @@ impl Contents {
         }
     }
 
-    /// Returns the length of the part of the file that is both on the disk and in the cache.
-    pub(super) fn synced_len(&self) -> usize {
+    /// Returns the shorter of the file's lengths on the disk and in the cache. The bytes below it
+    /// may still differ.
+    pub(super) fn common_len(&self) -> usize {
         self.durable.len().min(self.cached.len())
     }
 
@@ -70,8 +73,9 @@ impl Contents {
         }
     }
 
-    /// Drops the unsynced writes from `changes`, but keeps them readable. Linux does the same: it
-    /// marks pages clean when it fails to write them, so the next sync skips them.
+    /// Replaces each unsynced write by its effect on the length, so that its data stays only in the
+    /// cache. Linux does the same: it marks pages clean when it fails to write them, so the next
+    /// sync skips them.
     pub(super) fn fail_sync(&mut self) {
         for change in &mut self.changes {
             if let Change::Write { at, bytes } = change {
@@ -88,9 +92,9 @@ impl Contents {
         choose: &mut impl FnMut(Odds) -> u32,
     ) -> Option<&'static str> {
         let had_dropped_writes = std::mem::take(&mut self.has_dropped_writes);
-        let damage = self.save_some(choose);
-        let how =
-            if had_dropped_writes { "what was written before a failed sync" } else { damage? };
+        let loss = self.save_at_power_cut(choose);
+        // If nothing is lost, the cache equals the disk, and `?` returns.
+        let how = if had_dropped_writes { "what was written before a failed sync" } else { loss? };
 
         // A lost change does no damage if the disk holds the same bytes without it.
         let is_damaged = self.cached.to_vec() != self.durable.to_vec();
@@ -100,7 +104,7 @@ impl Contents {
 
     /// Makes a random part of the unsynced changes durable. Returns a description of the lost part,
     /// or `None` if all were saved.
-    fn save_some(&mut self, choose: &mut impl FnMut(Odds) -> u32) -> Option<&'static str> {
+    fn save_at_power_cut(&mut self, choose: &mut impl FnMut(Odds) -> u32) -> Option<&'static str> {
         if self.changes.is_empty() {
             return None;
         }
@@ -115,14 +119,14 @@ impl Contents {
         match damage {
             1 => Some("all that was not synced"),
             2 => {
-                self.save_beginning(&changes, choose);
+                self.save_torn_prefix(&changes, choose);
                 Some("the end of what was not synced")
             }
             _ => {
                 let seed = choose(Odds::up_to(u32::from(u16::MAX)));
                 let mut rng = Rng::new(seed.into());
                 for change in &changes {
-                    change.apply_some(&mut self.durable, &mut rng);
+                    change.apply_random_sectors(&mut self.durable, &mut rng);
                 }
                 Some("sectors of what was not synced")
             }
@@ -131,7 +135,7 @@ impl Contents {
 
     /// Makes `changes` durable up to a random one, which is torn: if it is a write, only a part
     /// from its start is saved. `changes` must not be empty.
-    fn save_beginning(&mut self, changes: &[Change], choose: &mut impl FnMut(Odds) -> u32) {
+    fn save_torn_prefix(&mut self, changes: &[Change], choose: &mut impl FnMut(Odds) -> u32) {
         // Choice 0 tears the newest change.
         let newest = changes.len() - 1;
         let torn = newest - choose(up_to(newest)) as usize;
@@ -162,7 +166,7 @@ impl Change {
 
     /// Applies the change partly: the file gets its new length, but each written sector is saved
     /// with a chance of one half. Unsaved sectors past the old end read as zeros.
-    fn apply_some(&self, file: &mut Image, rng: &mut Rng) {
+    fn apply_random_sectors(&self, file: &mut Image, rng: &mut Rng) {
         let Self::Write { at, bytes } = self else { return self.apply(file) };
         file.grow_to(at + bytes.len());
 

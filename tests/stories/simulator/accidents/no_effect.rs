@@ -188,3 +188,15 @@ fn a_swarm_that_calm_ends_at_once_gets_a_warning() {
     let parts = ["a swarm never begins, because `calm` ends it first"];
     assert_warns("calmed", &parts, || check(0..1, |world| three(world, step)));
 }
+
+#[test]
+fn a_cut_with_an_unsorted_side_reaches_all_its_hosts() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(3, nothing).await;
+        world.now_goes_wrong().fault(Fault::Cut { from: vec![2, 0], to: vec![1], one_way: false });
+        world.run_for(secs(60)).await;
+
+        let sizes: Vec<usize> = nodes.iter().map(|node| node.members().len()).collect();
+        assert_eq!(sizes, [2, 1, 2]);
+    });
+}

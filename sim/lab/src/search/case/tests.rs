@@ -1,6 +1,5 @@
-use chinwag_sim::fault::Fault;
-
 use chinwag_sim::__internals::checker::Oracle;
+use chinwag_sim::fault::Fault;
 
 use super::*;
 use crate::checker::mutant::{Defect, Mutant};
