@@ -212,6 +212,7 @@ fn scan(tokens: TokenStream, own: &[String], found: &mut Vec<Vec<String>>) {
             (Some("use"), [TokenTree::Ident(_), ..]) if own.is_empty() => {
                 branch(Vec::new(), rest, found);
             }
+            (Some("crate"), _) if is_path_of_exported_macro(&tokens, at) => {}
             (Some("crate"), rest) if is_path(rest) => follow(Vec::new(), rest, found),
             (Some("super"), rest) if is_path(rest) => follow(parent(own), rest, found),
             _ => {}
@@ -249,6 +250,13 @@ fn branch(base: Vec<String>, rest: &[TokenTree], found: &mut Vec<Vec<String>>) {
 
 fn parent(module: &[String]) -> Vec<String> {
     module[..module.len().saturating_sub(1)].to_vec()
+}
+
+/// Whether the `crate` at `at` begins `$crate::__internals`. An exported macro expands in a user's
+/// crate, so it has no other path to the items of its own file.
+fn is_path_of_exported_macro(tokens: &[TokenTree], at: usize) -> bool {
+    let follows_dollar = at > 0 && is_punct(&tokens[at - 1], '$');
+    follows_dollar && word_at(tokens, at + 3).as_deref() == Some("__internals")
 }
 
 /// Whether `::` comes next.
