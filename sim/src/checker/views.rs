@@ -76,7 +76,7 @@ pub fn host_of(id: NodeId, nodes: usize) -> Option<HostId> {
 /// The oracle for membership views. It holds each node's view of every other node, rebuilt from
 /// events, and every life (epoch and incarnation) that each node has really begun.
 ///
-/// A `node` or `observer` is a host, and a `subject` is the [`Subject`] of an id. The two
+/// A `node` or `observer` is a host, and a `subject` is the `Subject` of an id. The two
 /// are equal unless programs choose their ids.
 #[derive(Debug)]
 pub struct Views {
