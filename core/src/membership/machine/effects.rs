@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::membership::admission::certified::Certified;
-use crate::membership::admission::{Check, Settled};
+use crate::membership::admission::check::{Check, Settled};
 use crate::membership::claims::{Changed, ClaimInputs, ClaimOutcome, Claims, Effect};
 use crate::membership::crash::Finding;
 use crate::membership::gossip::rumors::Broadcast;
