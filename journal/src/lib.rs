@@ -1,4 +1,6 @@
 #![doc = include_str!("../README.md")]
+// Only the store and Raft use the items, so the rustdoc shows only the format.
+#![doc(hidden)]
 
 mod backend;
 mod checkpoint;

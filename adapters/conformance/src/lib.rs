@@ -29,16 +29,19 @@
 //!
 //! # Where to look
 //!
+//! Each case is a function in a module of this crate, such as `tcp::bytes_go_both_ways`. Its test
+//! has the same path, so `cargo test -- --list` lists the cases.
+//!
 //! | for | see |
 //! |---|---|
 //! | the contract of a runtime, method by method | [`chinwag::runtime`] |
-//! | the cases of that contract | [`timers`], [`tasks`], [`udp`], [`tcp`], [`names`], [`threads`] |
-//! | how nodes start, join and end | [`membership`], [`leaving`], [`life`] |
-//! | that a program ends when its `main` returns | [`endings`] |
-//! | RPC between nodes | [`calls`], [`clients`], [`streams`], [`room`], [`services`] |
-//! | callers that are not members | [`guests`] |
-//! | time and tasks for libraries | [`libraries`] |
-//! | interactions between features | [`corners`] |
+//! | the cases of that contract | `timers`, `tasks`, `udp`, `tcp`, `names`, `threads` |
+//! | how nodes start, join and end | `membership`, `leaving`, `life` |
+//! | that a program ends when its `main` returns | `endings` |
+//! | RPC between nodes | `calls`, `clients`, `streams`, `room`, `services` |
+//! | callers that are not members | `guests` |
+//! | time and tasks for libraries | `libraries` |
+//! | interactions between features | `corners` |
 //! | running a single case | [`run`] |
 //!
 //! A case waits for a condition, never for time to pass, except where it tests a timer. A case that
@@ -58,30 +61,10 @@
 //! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
 #![forbid(unsafe_code)]
 
-pub mod calls;
-pub mod clients;
-pub mod corners;
-pub mod counted;
-pub mod endings;
+mod cases;
 mod flows;
-pub mod guests;
-pub mod leaving;
-pub mod libraries;
-pub mod life;
 mod loops;
-pub mod membership;
-pub mod names;
 mod patient_nodes;
-pub mod probe;
-pub mod room;
-pub mod services;
-pub mod streams;
-pub mod tasks;
-pub mod tcp;
-pub mod threads;
-pub mod timers;
-pub mod tools;
-pub mod udp;
 mod watchdog;
 
 use std::future::Future;
@@ -93,6 +76,10 @@ use std::time::Duration;
 
 use chinwag::{Runtime, Secret};
 
+pub use crate::cases::endings::MakeHost;
+// The rustdoc names the modules of the cases, but does not list each case.
+#[doc(hidden)]
+pub use crate::cases::*;
 pub use crate::watchdog::Watchdog;
 
 /// How long one case may take, in real time. The slowest takes about a second on an idle host.
@@ -149,13 +136,13 @@ where
     on_a_thread(limit, Box::new(work));
 }
 
-/// Runs a case of [`endings`], which starts and drops hosts by itself.
+/// Runs a case of `endings`, which starts and drops hosts by itself.
 ///
 /// # Panics
 /// As [`run`].
 pub fn run_ending<H: Host + 'static>(
     make: impl Fn() -> H + Send + 'static,
-    case: fn(endings::MakeHost<'_>),
+    case: fn(MakeHost<'_>),
 ) {
     on_a_thread(CASE_MAX, Box::new(move || case(&|| Box::new(make()))));
 }
@@ -193,8 +180,8 @@ macro_rules! suite {
         $crate::suite!(@[cfg(true)] $host);
     };
     (@[$attribute:meta] $host:expr) => {
-        $crate::cases! {
-            @[$attribute] $host;
+        $crate::suite! {
+            @cases [$attribute] $host;
             timers {
                 a_timer_fires_when_its_time_has_come_and_stays_so
                 a_timer_can_be_moved_earlier
@@ -346,23 +333,14 @@ macro_rules! suite {
                 a_timeout_gives_up_and_a_sleep_moves
             }
         }
-        $crate::ending_cases! {
-            @[$attribute] $host;
+        $crate::suite! {
+            @endings [$attribute] $host;
             a_timer_yields_after_its_runtime_has_ended
             a_task_runs_or_is_dropped_after_its_host_has_ended
             a_program_with_looping_tasks_ends
         }
     };
-}
-
-/// Generates the test modules for [`suite!`].
-#[doc(hidden)]
-#[macro_export]
-macro_rules! cases {
-    ($host:expr; $($rest:tt)*) => {
-        $crate::cases! { @[cfg(true)] $host; $($rest)* }
-    };
-    (@[$attribute:meta] $host:expr; $($part:ident { $($case:ident)* })*) => {
+    (@cases [$attribute:meta] $host:expr; $($part:ident { $($case:ident)* })*) => {
         $(mod $part {
             #[allow(unused_imports, reason = "the host may be named by a path")]
             use super::*;
@@ -373,16 +351,7 @@ macro_rules! cases {
             })*
         })*
     };
-}
-
-/// The part of [`suite!`] for the cases of [`endings`].
-#[doc(hidden)]
-#[macro_export]
-macro_rules! ending_cases {
-    ($host:expr; $($rest:tt)*) => {
-        $crate::ending_cases! { @[cfg(true)] $host; $($rest)* }
-    };
-    (@[$attribute:meta] $host:expr; $($case:ident)*) => {
+    (@endings [$attribute:meta] $host:expr; $($case:ident)*) => {
         mod endings {
             #[allow(unused_imports, reason = "the host may be named by a path")]
             use super::*;

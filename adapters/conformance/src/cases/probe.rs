@@ -144,7 +144,6 @@ pub fn builder_at(host: &dyn Host, id: u64, addr: SocketAddr) -> Builder<OnRunti
 
 /// Returns the `local` preset for a test that awaits no death. It forgives the pauses of a busy
 /// host, but still finds a silent member dead within [`PATIENCE`].
-#[doc(hidden)]
 pub fn patient() -> Config {
     Config { pause_forgiven: PATIENCE * 2 / 3, suspicion_max_mult: 1, ..Config::local() }
 }
