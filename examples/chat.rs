@@ -109,7 +109,7 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     };
     // A plain thread reads stdin, because a task would block shutdown until the next line.
     std::thread::Builder::new().spawn(read)?;
-    chat(&node, name, typed, |line| println!("{}", chinwag::text::printable(&line))).await?;
+    chat(&node, name, typed, |line| println!("{}", chinwag::extension::printable(&line))).await?;
     node.leave().await?;
     Ok(())
 }

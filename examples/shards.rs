@@ -85,7 +85,7 @@ fn read_toml(name: &str) -> Result<config::Config, Box<dyn Error>> {
     let lacks_ending = !Path::new(name).is_file() && Path::new(&with_ending).is_file();
     let path = if lacks_ending { &with_ending } else { name };
 
-    let text = chinwag::text::read(path, SETTINGS_LEN_MAX)?;
+    let text = chinwag::extension::read_text(path, SETTINGS_LEN_MAX)?;
     let file = config::File::from_str(&text, config::FileFormat::Toml);
     Ok(config::Config::builder().add_source(file).build()?)
 }

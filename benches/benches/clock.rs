@@ -20,7 +20,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use chinwag_benches::harness::{Entrant, Harness};
 use chinwag_benches::table::{Better, Role, Table};
-use chinwag_core::clock::{DRIFT_MAX_DEFAULT, Hlc, SharedHlc, Timestamp};
+use chinwag_core::__driver::clock::Hlc;
+use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc, Timestamp};
 use chinwag_core::time::WallTime;
 
 /// Rows that appear in more than one table.

@@ -9,6 +9,7 @@ use chinwag_benches::harness::{Entrant, Harness};
 use chinwag_benches::machines::membership::Builder;
 use chinwag_benches::machines::rpc::{NOW, Pair, body, receive, request};
 use chinwag_benches::table::{Better, Role, Table, figure};
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::Event;

@@ -4,9 +4,7 @@
 //! machine decides when each wait is over. Telling the members is the job of
 //! [`Membership::leave`](crate::membership::Membership::leave).
 
-#[doc(hidden)]
 pub mod link;
-#[doc(hidden)]
 pub mod subscription;
 
 use core::time::Duration;
@@ -19,7 +17,6 @@ pub const GUARD_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The message with which a leaving node refuses a call. Balanced callers recognise a leaver by it,
 /// so it must not change.
-#[doc(hidden)]
 pub const LEAVING: &str = "the called node is leaving";
 
 /// The last part of `drain_timeout`, in which a leave no longer waits for handlers. It is reserved
@@ -125,7 +122,7 @@ pub struct OpenWork {
 /// [`poll_timeout`](Self::poll_timeout).
 ///
 /// ```
-/// use chinwag_core::drain::{Drain, OpenWork, Phase};
+/// use chinwag_core::__driver::drain::{Drain, OpenWork, Phase};
 /// use chinwag_core::{rpc::Config, time::Instant};
 ///
 /// let mut drain = Drain::new(&Config::default());

@@ -60,12 +60,10 @@ macro_rules! boxed {
 
 boxed!(dyn Error, dyn Error + Send, dyn Error + Send + Sync);
 
-/// Implements `From` for [`Status`](crate::rpc::Status) with `Status::from_error`.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __into_status {
+/// Implements `From` for [`Status`] with [`Status::from_error`].
+macro_rules! into_status {
     ($($error:ty),* $(,)?) => {$(
-        impl From<$error> for $crate::rpc::Status {
+        impl From<$error> for Status {
             fn from(error: $error) -> Self {
                 Self::from_error(error)
             }
@@ -74,9 +72,9 @@ macro_rules! __into_status {
 }
 
 #[cfg(feature = "std")]
-__into_status!(std::io::Error, clock::TimeRangeError);
+into_status!(std::io::Error, clock::TimeRangeError);
 
-__into_status!(
+into_status!(
     clock::ParseStampError,
     clock::ParseTimestampError,
     clock::TooFarAhead,

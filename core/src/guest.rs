@@ -5,7 +5,7 @@
 //! in chunks, which [`whole`] and [`changes`] encode. The guest applies them to a [`View`].
 //!
 //! ```
-//! use chinwag_core::guest::{View, changes, whole};
+//! use chinwag_core::__driver::guest::{View, changes, whole};
 //! # use std::sync::Arc;
 //! # use std::time::Duration;
 //! # use chinwag_core::clock::SharedHlc;
@@ -28,7 +28,6 @@
 //! ```
 
 mod leaver;
-#[doc(hidden)]
 pub mod sources;
 
 use alloc::collections::{BTreeMap, BTreeSet};

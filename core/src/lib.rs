@@ -71,12 +71,9 @@
 //!   membership::Membership   who is in the cluster, and alive        one a node
 //!   rpc::Connection          calls and gossip over one byte stream   one a stream
 //!   clock::SharedHlc         one causal clock for all of them        one a node
-//!   drain::Drain             the phases of a graceful leave          one a node
-//!   guest::View              who the members are, sent by one        one a guest
 //!   seal::Seal               encrypts datagrams, refuses replays     one a node with a secret
 //!   select                   which members to talk to                over an immutable Topology
 //!   layout                   what a message type is made of          one a type
-//!   wire                     what it all looks like as bytes
 //! ```
 //!
 //! This crate has no socket, clock, thread, task, global or OS randomness: `now` and `seed` are
@@ -103,21 +100,22 @@
 
 extern crate alloc;
 
+#[doc(hidden)]
+pub mod __driver;
 pub mod address;
 pub mod clock;
-pub mod drain;
+mod drain;
 pub mod endpoint;
 mod excerpt;
 mod failure;
 #[cfg(test)]
 mod golden;
-pub mod guest;
+mod guest;
 mod hash;
 pub mod id;
 pub mod layout;
 pub mod membership;
-#[doc(hidden)]
-pub mod queue;
+mod queue;
 pub mod rng;
 pub mod rpc;
 pub mod seal;
@@ -127,7 +125,6 @@ mod settings;
 mod slots;
 pub mod stack;
 pub mod time;
-pub mod wire;
+mod wire;
 
-#[doc(hidden)]
-pub use excerpt::excerpt;
+use excerpt::excerpt;

@@ -1,5 +1,4 @@
-//! [`Queue`]: the order in which the waiting writes of Raft and of the store begin. It is not part
-//! of the public API.
+//! [`Queue`]: the order in which the waiting writes of Raft and of the store begin.
 //!
 //! Requests begin in the order of their arrival. But if 30 arrive each second and 20 finish, the
 //! oldest is soon always one whose caller is about to give up. All capacity would go to results for

@@ -131,7 +131,6 @@ pub fn nanos(of: Duration) -> u64 {
 /// # Errors
 /// A message for the user. The unit `M` is refused, because it is usually meant as minutes.
 #[cfg(feature = "serde")]
-#[doc(hidden)]
 pub fn parse_duration(text: &str) -> Result<Duration, alloc::string::String> {
     use crate::excerpt;
 

@@ -13,7 +13,7 @@ pub fn start(cluster: &str, seeds: &[String]) {
     let log = tracing_subscriber::fmt().with_writer(io::stderr).log_internal_errors(false);
     log.with_max_level(LevelFilter::WARN).init();
 
-    if let Some(warning) = chinwag::text::cluster_warning(cluster) {
+    if let Some(warning) = chinwag::cluster::cluster_warning(cluster) {
         tracing::warn!("{warning}");
     }
     for seed in seeds {

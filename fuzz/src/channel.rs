@@ -11,14 +11,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::channel::{
+    Arrival, Carrier, Channel, Group, Intake, Label, Message, Records, Standing, Ticket,
+};
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::channel::{
-    Arrival, Carrier, Channel, Group, Intake, Label, MailboxId, Message, Records, Standing, Ticket,
-};
 use chinwag_core::rpc::{
-    Code, Config, Connection, Event, Fingerprint, Headers, Hello, Loss, MethodName, Receiver, Side,
-    Transmit,
+    Code, Config, Connection, Event, Fingerprint, Headers, Hello, Loss, MailboxId, MethodName,
+    Receiver, Side, Transmit,
 };
 use chinwag_core::time::{Instant, Now, WallTime};
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::rpc::{
     CallId, Code, Config, Event, Fingerprint, Headers, Held, InboundId, Request, Shape, Sharing,
     Status, StreamRef,

@@ -15,8 +15,9 @@ mod tests;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::channel::Message;
 use chinwag_core::rng::Rng;
-use chinwag_core::rpc::channel::Message;
 use chinwag_core::rpc::{
     Budget, Code, Config, Connection, Fingerprint, Headers, MethodName, Priority, Request, Shape,
     Sharing, Status,

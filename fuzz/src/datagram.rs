@@ -10,13 +10,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_core::__driver::membership::{
+    ADDRESSES_ASKED_MAX, CHECKS_MAX, EVENTS_MAX, EXCHANGES_MAX, FOREIGN_MAX, OUTBOX_MAX,
+    RELAYED_BROADCASTS_MAX, RELAYS_MAX, STREAM_LEN_MAX, TRANSFERS_MAX,
+};
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, Fence, NodeId};
 use chinwag_core::membership::{
-    ADDRESSES_ASKED_MAX, BROADCASTS_MAX, CHECKS_MAX, Config, Dialed, EVENTS_MAX, EXCHANGES_MAX,
-    Event, FOREIGN_MAX, Local, MEMBERS_MAX, Member, Membership, Metadata, OUTBOX_MAX, Plane,
-    RELAYED_BROADCASTS_MAX, RELAYS_MAX, STREAM_LEN_MAX, Sizes, StreamEnd, StreamPeer,
-    TRANSFERS_MAX, Transmit,
+    BROADCASTS_MAX, Config, Dialed, Event, Local, MEMBERS_MAX, Member, Membership, Metadata, Plane,
+    Sizes, StreamEnd, StreamPeer, Transmit,
 };
 use chinwag_core::time::{Instant, Now};
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use chinwag_core::drain::{Connections, Drain, OpenWork, Phase};
+use chinwag_core::__driver::drain::{Connections, Drain, OpenWork, Phase};
 use chinwag_core::rpc::Config;
 use chinwag_core::time::Instant;
 

@@ -4,7 +4,8 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use chinwag_core::clock::{Hlc, SharedHlc, Timestamp, Timestamps};
+use chinwag_core::__driver::clock::Hlc;
+use chinwag_core::clock::{SharedHlc, Timestamp, Timestamps};
 use chinwag_core::time::WallTime;
 
 use crate::input::Input;

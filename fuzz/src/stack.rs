@@ -10,8 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chinwag_core::membership::{Certified, Config, Dialed};
-use chinwag_core::rpc::channel::MailboxId;
-use chinwag_core::rpc::{self, Fingerprint, Request, Shape};
+use chinwag_core::rpc::{self, Fingerprint, MailboxId, Request, Shape};
 use chinwag_core::stack::{Call, Event, FlushId, Output, SocketId, Stack};
 use chinwag_core::time::{Instant, Now, WallTime};
 

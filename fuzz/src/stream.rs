@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::__driver::rpc::archive_format;
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, Fence, NodeId};
 use chinwag_core::rpc::{
     Config, Connection, Event, Hello, PeerHello, Receiver, SLICES_MAX, Side, Transmit,
-    archive_format,
 };
 use chinwag_core::time::{Instant, Now};
 

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Config, Local, Membership, Metadata, Plane, StreamPeer, Transmit};

@@ -2,7 +2,7 @@
 //! [`packet`] must accept the same payloads, and encode their content in the same bytes. Both must
 //! skip the fields and messages that a later version may add.
 
-use chinwag_core::wire::reread::{Reread, reread};
+use chinwag_core::__driver::wire::reread::{Reread, reread};
 
 use crate::input::Input;
 use crate::packet::{self, Packet, put_raw};

@@ -40,14 +40,12 @@ macro_rules! macros_of {
 }
 
 /// The part of `#[message]` that needs the type without the fields that `#[cfg]` removes.
-#[doc(hidden)]
 #[proc_macro_derive(Archives, attributes(__message, layout, rkyv))]
 pub fn archives(item: TokenStream) -> TokenStream {
     message::derive::expand(item.into()).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
 /// Removes an item, once the derives above this attribute have read it.
-#[doc(hidden)]
 #[proc_macro_attribute]
 pub fn discard(_: TokenStream, _: TokenStream) -> TokenStream {
     TokenStream::new()

@@ -101,7 +101,7 @@ impl Arguments {
                 const LAYOUT: ::core::option::Option<#root::messages::TypeLayout> =
                     ::core::option::Option::Some(#root::messages::TypeLayout::of::<Self>());
                 fn layout_hash() -> ::core::option::Option<#root::protocol::layout::LayoutHash> {
-                    #root::messages::Layouts::error_hash::<Self>()
+                    #root::__private::error_hash::<Self>()
                 }
                 fn __to_bytes(
                     &self,

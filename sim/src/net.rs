@@ -72,7 +72,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 pub use addr::ToSocketAddrs;
 use chinwag::runtime::{Listener, Runtime, Stream};
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 
 use self::tcp::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, WriteHalf};
 use crate::node::bridge::Owner;

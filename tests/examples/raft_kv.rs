@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use chinwag::codec::CborCodec;
 use chinwag::messages::Codec;
-use chinwag_admin::{Administration, GetStatus};
+use chinwag_admin::Administration;
+use chinwag_admin::wire::GetStatus;
 use chinwag_tests::child::{KillOnDrop, command_with_fillable_disk};
 use chinwag_tokio::Guest;
 use openraft::testing::log_id;

@@ -3,6 +3,7 @@
 use std::future::pending;
 
 use chinwag::error::RunError;
+use chinwag::extension::ConditionExt;
 use chinwag::monitoring::Health;
 use chinwag::{Node, NodeRuntime};
 use chinwag_sim::{check, secs};

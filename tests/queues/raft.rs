@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use chinwag::protocol::queue::Ticket;
+use chinwag::extension::Ticket;
 use chinwag::protocol::time::Instant;
 
 use crate::callers::{Model, Queues, Write};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use chinwag::protocol::queue::Ticket;
+use chinwag::extension::Ticket;
 use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::Instant;
 

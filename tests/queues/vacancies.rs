@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chinwag::protocol::queue::Queue;
+use chinwag::extension::Queue;
 use chinwag::protocol::time::Instant;
 
 /// Lets ten requests arrive, of which those in `lost` give up after a second. Returns the order in

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use chinwag::__private::CborEncoding;
 use chinwag::codec::CborCodec;
+use chinwag::extension::CborEncoding;
 use chinwag::messages::Codec;
 use chinwag_openraft::{RedbLog, Replicated, StateMachine};
 use chinwag_sim::check;

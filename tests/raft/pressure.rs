@@ -7,6 +7,7 @@ mod plan;
 
 use std::time::Duration;
 
+use chinwag::extension::NodeExt;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::cases::check_cases;
 use chinwag_tests::seeds;

@@ -5,6 +5,7 @@ mod loading;
 mod many;
 mod moves;
 
+use chinwag::extension::NodeExt;
 use chinwag::monitoring::Health;
 use chinwag::server::Role;
 use chinwag::{Guest, Node};

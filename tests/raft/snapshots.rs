@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chinwag::Node;
+use chinwag::extension::NodeExt;
 use chinwag_openraft::{BackupError, RedbLog, Replicated, Settings, StateMachine};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::log::Log;

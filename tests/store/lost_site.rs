@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chinwag::Consistency::{EachQuorum, LocalQuorum, None as Local, Quorum};
+use chinwag::extension::NodeExt;
 use chinwag_sim::{World, check, secs, step};
 use chinwag_store::StoreExtension;
 

@@ -98,6 +98,27 @@ fn every_link_between_files_resolves() {
     assert_none(&complaints);
 }
 
+/// Anybody can then write an extension like these.
+#[test]
+fn extensions_use_nothing_hidden() {
+    let mut files = Vec::new();
+    for folder in ["extensions", "integrations", "journal"] {
+        walk(&root().join(folder), &mut files, &[".rs"]);
+    }
+    assert!(files.len() > 100, "the sources were found: {}", files.len());
+
+    let mut complaints = Vec::new();
+    for path in &files {
+        for (line, text) in (1..).zip(read(path).lines()) {
+            // The names of hidden modules and methods begin with two underscores.
+            if text.contains("::__") || text.contains(".__") {
+                complaints.push(format!("{}:{line}: use `chinwag::extension`", path.display()));
+            }
+        }
+    }
+    assert_none(&complaints);
+}
+
 #[test]
 fn every_log_line_has_a_target() {
     let mut files = Vec::new();

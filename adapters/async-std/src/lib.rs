@@ -23,9 +23,9 @@ pub use chinwag::protocol::layout::Layout;
 pub use chinwag::{
     Balanced, Builder, ByView, Bytes, Client, Clock, ClusterExtension, Code, Config, Consistency,
     Context, Event, Identity, Incoming, Member, Members, NodeId, NodeRuntime, Outgoing, Raw,
-    Runtime, Service, Status, Timestamp, View, Watch, body, client, cluster, codec, error, limits,
-    messages, monitoring, node_runtime, on, plain_point, point, protocol, rkyv, runtime, security,
-    select, server, with,
+    Runtime, Service, Status, Timestamp, View, Watch, body, client, cluster, codec, error,
+    extension, limits, messages, monitoring, node_runtime, on, plain_point, point, protocol, rkyv,
+    runtime, security, select, server, with,
 };
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{

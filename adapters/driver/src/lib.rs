@@ -63,7 +63,7 @@
 //! | who owns a key | [`Balanced::by_key`], [`Node::owners`], [the guide][owners] |
 //! | calls without being a member | [`Guest`], [`cluster::GuestBuilder`], [`server::Caller::is_guest`] |
 //! | timestamps | [`Node::clock`], [`Clock`], [`cluster::Stamp`], [the guide][clock] |
-//! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`cluster::WeakNode`], [`Node::counter`], [`body`] |
+//! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`cluster::WeakNode`], [`Node::counter`], [`body`], [`extension`] |
 //! | counters, and metrics for Prometheus | [`Node::stats`], [`monitoring::Stats`], [`monitoring::Metric`], [`Node::connections`] |
 //! | encryption | [`Builder::secret`], [`Secret`], [`Node::security`], [the guide][security] |
 //! | time, tasks and randomness for libraries | [`NodeRuntime`], [`Node::current`] |
@@ -168,14 +168,11 @@ pub mod __private {
     #[cfg(feature = "macros")]
     pub use chinwag_macros::{Archives, discard};
 
-    pub use crate::health::outage::Grace;
     pub use crate::message::archive::{explain_payload, payload_to_bytes};
     pub use crate::message::cause::in_wrapped_field;
-    #[cfg(feature = "cbor")]
-    pub use crate::message::codec::cbor::{CborEncoding, ignored::IgnoredFields};
     pub use crate::message::depth::Level;
     pub use crate::message::field::{Checked, is_field, is_field_with, tags};
-    pub use crate::message::member_fault::blame_part;
+    pub use crate::message::layouts::error_hash;
     pub use crate::message::reply_errors::{ErrorTest, ErrorsOf, Opaque};
     pub use crate::message::width::derived::{DerivedGeneric, FieldOf, Unsearched};
     pub use crate::message::width::plan::Of;
@@ -194,9 +191,8 @@ pub mod fuzzing {
     pub use crate::secure::fuzzing::{Encryption, seal};
 }
 
-pub use base::{limits, runtime, text};
+pub use base::{limits, runtime};
 pub use bytes::Bytes;
-pub use chinwag_core as protocol;
 pub use chinwag_core::clock::Timestamp;
 pub use chinwag_core::id::NodeId;
 pub use chinwag_core::layout::Layout;
@@ -217,8 +213,6 @@ pub use call::by_view::ByView;
 pub use call::client::Client;
 #[cfg(feature = "macros")]
 pub use chinwag_macros::{Layout, message, service};
-#[doc(hidden)]
-pub use health::part;
 pub use life::node_runtime;
 pub use life::watch::{Members, Watch};
 pub use link::stream_halves::{Incoming, Outgoing};
@@ -251,6 +245,7 @@ pub mod cluster {
     };
 
     pub use crate::base::runtime::Ambient;
+    pub use crate::base::text::{cluster_warning, seed_warnings, seeds as split_seeds};
     pub use crate::life::guards::{LeaveGuard, Leaving, WorkGuard};
     pub use crate::life::leave::LeaveReport;
     pub use crate::life::node_runtime::NodeRuntime;
@@ -375,4 +370,47 @@ pub mod error {
     pub use crate::serve::layout_file::LayoutsError;
     pub use crate::serve::service::AddServiceError;
     pub use crate::stats::extension::MetricError;
+}
+
+/// The entry points with which the store, the leases, the registry and Raft are written, beyond
+/// those that every program uses. A [`ClusterExtension`] of your own can use them too.
+///
+/// **This module changes more often than the rest of the crate.** The changelog lists each break.
+///
+/// | to | see |
+/// |---|---|
+/// | report to `chinwag status`, and take its commands | [`Part`](extension::Part), [`NodeExt::parts`](extension::NodeExt::parts) |
+/// | decide which calls an outage refuses | [`ConditionExt`](extension::ConditionExt), [`blame_part`](extension::blame_part) |
+/// | act late in a leave | [`WorkGuardExt`](extension::WorkGuardExt) |
+/// | order waiting requests under overload | [`Queue`](extension::Queue) |
+/// | quote a peer's text in a log | [`printable`](extension::printable), [`excerpt`](extension::excerpt) |
+/// | run in the simulator | [`record_caught_panic`](extension::record_caught_panic), [`check_real_files_allowed`](extension::check_real_files_allowed) |
+pub mod extension {
+    #[doc(inline)]
+    pub use chinwag_core::__driver::{
+        endpoint::Reach,
+        excerpt,
+        queue::{Queue, Ticket},
+    };
+
+    pub use crate::base::caught_panic::record_caught_panic;
+    pub use crate::base::text::{printable, read as read_text, sync_folder_of, zero_warnings};
+    pub use crate::health::condition::ConditionExt;
+    pub use crate::health::outage::Grace;
+    pub use crate::health::part::{Backup, Command, Part, PartStatus, Parts};
+    pub use crate::life::guards::WorkGuardExt;
+    #[cfg(feature = "cbor")]
+    pub use crate::message::codec::cbor::{CborEncoding, ignored::IgnoredFields};
+    pub use crate::message::member_fault::blame_part;
+    pub use crate::node::extension::{NodeExt, received_bytes};
+    pub use crate::node::simulated::check_real_files_allowed;
+    pub use crate::serve::service::include_methods;
+}
+
+/// The protocol as state machines without I/O, from the crate `chinwag-core`. A driver of your own
+/// begins with a [`Stack`](protocol::stack::Stack).
+pub mod protocol {
+    pub use chinwag_core::{
+        address, clock, endpoint, id, layout, membership, rng, rpc, seal, select, stack, time,
+    };
 }

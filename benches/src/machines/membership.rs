@@ -5,6 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_core::__driver::wire::datagram::HEADER_LEN;
+use chinwag_core::__driver::wire::{Reader, check, put};
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc, Timestamp};
 use chinwag_core::id::{Epoch, Fence, NodeId};
 use chinwag_core::membership::{
@@ -12,8 +14,6 @@ use chinwag_core::membership::{
 };
 use chinwag_core::rng::mix;
 use chinwag_core::time::{Instant, Now, WallTime};
-use chinwag_core::wire::datagram::HEADER_LEN;
-use chinwag_core::wire::{Reader, check, put};
 
 /// Updates in one datagram, as many as a full one holds beside a ping.
 pub const UPDATES: u64 = 20;

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::channel::Records;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::channel::Records;
 use chinwag_core::rpc::{
     Config, Connection, Event, Fingerprint, Headers, Hello, Receiver, Request, Shape, Sharing,
     Side, StreamRef, Transmit,

@@ -41,7 +41,6 @@ mod system_time;
 mod tests;
 mod timestamp;
 
-pub use hlc::Hlc;
 pub use shared::SharedHlc;
 #[cfg(feature = "std")]
 pub use system_time::TimeRangeError;
@@ -49,6 +48,11 @@ pub use timestamp::{
     ArchivedStamp, ArchivedTimestamp, ParseStampError, ParseTimestampError, Stamp, Timestamp,
     Timestamps,
 };
+
+/// The items that only chinwag's own crates use, through [`crate::__driver`].
+pub(crate) mod internal {
+    pub use super::hlc::Hlc;
+}
 
 use core::time::Duration;
 

@@ -9,7 +9,7 @@ use crate::time::WallTime;
 
 /// A hybrid logical clock that any number of threads use at once, without a lock.
 ///
-/// With one thread it behaves exactly like [`Hlc`](super::Hlc). With many, every call gets a unique
+/// With one thread it follows the [module's rules](super). With many, every call gets a unique
 /// stamp, greater than the stamps of all calls that returned before it began.
 ///
 /// Why this holds: each call's stamp is the value that its own read-modify-write left in `last`,

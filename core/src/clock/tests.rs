@@ -9,6 +9,7 @@ use std::format;
 use std::string::ToString;
 use std::vec::Vec;
 
+use super::hlc::Hlc;
 use super::*;
 use crate::id::NodeId;
 use crate::rng::Rng;

@@ -8,7 +8,7 @@ pub const CONNECTIONS_MAX: usize = 4_096;
 
 /// The maximum number of destinations whose failed dials are remembered. Forgetting one costs one
 /// early dial.
-pub const BACKOFFS_MAX: usize = 1_024;
+pub(crate) const BACKOFFS_MAX: usize = 1_024;
 
 /// The delay before redialling after a first failure. It doubles with each further failure, and up
 /// to half is subtracted as jitter. It is short, because a restarting peer is back within a second.
@@ -23,13 +23,11 @@ pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
 ///
 /// Windows resends the first packet after a reset too, and reports the refusal only after 2 s. The
 /// timeout there still leaves half a second of a crash check for its pings and votes.
-#[doc(hidden)]
 pub const PROBE_TIMEOUT: Duration =
     Duration::from_millis(if cfg!(windows) { 2_500 } else { 1_500 });
 
 /// The default limit on the bytes that all peers together can make a node hold. It is sixteen times
 /// the limit of one peer, and small for a host that serves more peers.
-#[doc(hidden)]
 pub const HELD_MAX_DEFAULT: usize = 1 << 30;
 
 /// The time that a connection without a successful call must last to count as working. The end of a
@@ -46,12 +44,12 @@ pub const STRANGER_IDLE_MIN: Duration = Duration::from_secs(1);
 
 /// The delay before a node redials its lifelines (idle connections that detect a member's crash)
 /// after a connection broke. It is long enough for an ended process to be declared dead.
-pub const LIFELINE_AGAIN: Duration = Duration::from_millis(200);
+pub(crate) const LIFELINE_AGAIN: Duration = Duration::from_millis(200);
 
 /// The interval at which a node checks that all its lifelines (idle connections that detect a
 /// member's crash) are connected.
-pub const LIFELINE_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const LIFELINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum time between the hellos of two connections to one peer for their dials to count as
 /// simultaneous. If the hellos are further apart, the newer connection is kept.
-pub const DIALS_CROSS_WITHIN: Duration = Duration::from_secs(2);
+pub(crate) const DIALS_CROSS_WITHIN: Duration = Duration::from_secs(2);

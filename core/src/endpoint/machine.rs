@@ -44,9 +44,10 @@ use crate::time::{Instant, Now};
 /// - **Certificates.** Call [`Membership::set_certified`]. Check the id in each hello before you
 ///   pass on any event of its connection.
 /// - **Idle connections.** Close them, unless [`Table::is_lifeline`].
-/// - **Silent connections.** Run a [`Silence`](super::Silence) for each connection.
-/// - **The leave.** [`Event::LeaveCompleted`] says only that the members know. Run a
-///   [`Drain`](crate::drain::Drain), also after [`Event::Evicted`], and stop at its last phase.
+/// - **Silent connections.** Ping a connection on which an awaited answer does not arrive, and
+///   replace it if it stays silent.
+/// - **The leave.** [`Event::LeaveCompleted`] says only that the members know. Finish the
+///   open calls and close each connection before you stop, also after [`Event::Evicted`].
 ///
 /// `C` is the cipher. `S` and `T` are the seal and the table themselves, unless a driver shares
 /// them with other threads: see [`Endpoint::with_parts`].
@@ -123,7 +124,7 @@ pub enum Report {
 }
 
 impl<C: Cryptography> Endpoint<C> {
-    /// Creates a node that knows only itself and allows [`CONNECTIONS_MAX`] connections.
+    /// Creates a node that knows only itself and allows 4,096 connections.
     ///
     /// With a `seal`, the node announces its key in its metadata, and sealed datagrams stay within
     /// `config.datagram_len_max`. `seed` determines all random choices.
@@ -199,7 +200,8 @@ impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
         Ok(())
     }
 
-    /// Registers an accepted stream, as [`Table::handle_accepted`] does, and returns its handle.
+    /// Registers an accepted stream, and returns its handle. `idle_since` gives the time since
+    /// which a connection has been idle, so that an idle stranger can make room.
     /// With `|_| None` as `idle_since`, no connection is ever evicted to make room.
     ///
     /// # Errors

@@ -174,9 +174,19 @@ mod table;
 mod tests;
 
 pub use action::{Action, Close, ConnectionId, NoConnection, WrongPeer};
-pub use backoffs::Reach;
-pub use limits::*;
+pub(crate) use backoffs::Reach;
+pub(crate) use limits::*;
 pub use machine::{Endpoint, Output, Report};
 pub use parts::{Access, NoCipher};
-pub use silence::{Silence, SilenceStep};
+pub(crate) use silence::{Silence, SilenceStep};
 pub use table::Table;
+
+/// The items that only chinwag's own crates use, through [`crate::__driver`].
+pub(crate) mod internal {
+    pub use super::backoffs::Reach;
+    pub use super::limits::{
+        BACKOFF_MAX, BACKOFF_MIN, CONNECTIONS_MAX, EARLY_ENDS_FREE, HELD_MAX_DEFAULT,
+        PROBE_TIMEOUT, STRANGER_IDLE_MIN, WORKED_AFTER,
+    };
+    pub use super::silence::{Silence, SilenceStep};
+}

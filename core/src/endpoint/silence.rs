@@ -47,7 +47,6 @@ impl Silence {
 
     /// Runs the timers of `connection`. If they send a keepalive or time a call out, begins to
     /// expect bytes from the peer: the call's reply may be stuck in the peer's TCP backoff.
-    #[doc(hidden)]
     pub fn run_timers(&mut self, now: Now, connection: &mut Connection) {
         let queued = connection.queued_len();
         let open = connection.calls_open();

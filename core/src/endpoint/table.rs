@@ -71,7 +71,7 @@ struct Gone {
 
 impl Table {
     /// Creates an empty table for node `local`. `seed` determines the jitter of backoffs.
-    pub fn new(local: NodeId, connections_max: usize, seed: u64) -> Self {
+    pub(crate) fn new(local: NodeId, connections_max: usize, seed: u64) -> Self {
         Self {
             local,
             connections_max,
@@ -92,7 +92,7 @@ impl Table {
     }
 
     /// Returns the next action for the driver, if there is one.
-    pub fn poll_action(&mut self) -> Option<Action> {
+    pub(crate) fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }
 
@@ -102,7 +102,11 @@ impl Table {
     ///
     /// # Errors
     /// [`NoConnection`].
-    pub fn connect(&mut self, now: Instant, to: Destination) -> Result<ConnectionId, NoConnection> {
+    pub(crate) fn connect(
+        &mut self,
+        now: Instant,
+        to: Destination,
+    ) -> Result<ConnectionId, NoConnection> {
         if self.is_closed {
             return Err(NoConnection::Closed);
         }
@@ -164,7 +168,7 @@ impl Table {
 
     /// Dials beside the [silent](super::Silence) connection `id`, if that still carries a member's
     /// calls. It carries them until the new one has its hello (`docs/protocol.md` §5.8.3).
-    pub fn replace(&mut self, now: Instant, id: ConnectionId) {
+    pub(crate) fn replace(&mut self, now: Instant, id: ConnectionId) {
         let Some(member) = self.get(id).and_then(|entry| entry.member) else { return };
         if self.route(member) != Some(id) {
             return;
@@ -225,7 +229,7 @@ impl Table {
 
     /// Dials `to` unless it is connected, being dialled, or backing off. A dial that waits for its
     /// backoff would get in the way of a connection that the member opens.
-    pub fn dial_if_due(&mut self, now: Instant, to: Destination) {
+    pub(crate) fn dial_if_due(&mut self, now: Instant, to: Destination) {
         if !self.is_backing_off(now, to) {
             // Ignore the error. A call that needs the connection will report it.
             _ = self.connect(now, to);
@@ -234,7 +238,7 @@ impl Table {
 
     /// Sets the members to which a connection stays open even when idle, and dials those without
     /// one. Returns whether all of `wanted` are connected.
-    pub fn keep(&mut self, now: Instant, wanted: &[Destination]) -> bool {
+    pub(crate) fn keep(&mut self, now: Instant, wanted: &[Destination]) -> bool {
         self.lifelines = wanted.iter().filter_map(|to| to.id).collect();
         wanted.iter().for_each(|&to| self.dial_if_due(now, to));
         wanted.iter().all(|&to| self.reach(now, to) == Reach::Connected)
@@ -246,7 +250,7 @@ impl Table {
     ///
     /// # Errors
     /// [`NoConnection`]: close the stream.
-    pub fn handle_accepted(
+    pub(crate) fn handle_accepted(
         &mut self,
         now: Instant,
         from: Option<SocketAddr>,
@@ -276,7 +280,7 @@ impl Table {
 
     /// Closes the non-member connection that has been idle longest, if it has been idle for
     /// `STRANGER_IDLE_MIN`. Returns whether a connection was closed.
-    pub fn close_idle_stranger(
+    pub(crate) fn close_idle_stranger(
         &mut self,
         now: Instant,
         idle_since: impl Fn(ConnectionId) -> Option<Instant>,
@@ -293,7 +297,7 @@ impl Table {
     /// # Errors
     /// [`WrongPeer`] if a dial reached an unexpected peer. Handle it before any queued data is
     /// written.
-    pub fn handle_hello(
+    pub(crate) fn handle_hello(
         &mut self,
         now: Instant,
         id: ConnectionId,
@@ -361,7 +365,7 @@ impl Table {
 
     /// Records a successful call on the connection, so that its end causes no dial backoff
     /// (`docs/protocol.md` §5.9.7).
-    pub fn handle_answered(&mut self, id: ConnectionId) {
+    pub(crate) fn handle_answered(&mut self, id: ConnectionId) {
         self.entries.entry(id).and_modify(|entry| entry.has_worked_at = Instant::ZERO);
     }
 
@@ -377,7 +381,7 @@ impl Table {
     /// Records that the connection's unsent calls are about to move to another connection. If this
     /// one does not count as working yet, that counts as an early end for the dial backoff
     /// (`docs/protocol.md` §5.9.7).
-    pub fn handle_moving(&mut self, now: Instant, id: ConnectionId) {
+    pub(crate) fn handle_moving(&mut self, now: Instant, id: ConnectionId) {
         if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.peer.is_some()) {
             judge(entry, now, &mut self.backoffs);
         }
@@ -385,7 +389,7 @@ impl Table {
 
     /// Marks the destination of a pending dial as [`Reach::Slow`], because a call has given up
     /// waiting for it.
-    pub fn handle_slow_dial(&mut self, now: Instant, id: ConnectionId) {
+    pub(crate) fn handle_slow_dial(&mut self, now: Instant, id: ConnectionId) {
         let dialing = self.entries.get(&id).filter(|entry| entry.peer.is_none());
         if let Some(target) = dialing.and_then(|entry| entry.target) {
             self.backoffs.slow(target, now);
@@ -394,7 +398,7 @@ impl Table {
 
     /// Removes a connection that has ended, or that failed to open with the error `trouble`, and
     /// updates the backoff. Returns whether it was a failed dial.
-    pub fn handle_closed(
+    pub(crate) fn handle_closed(
         &mut self,
         now: Instant,
         id: ConnectionId,
@@ -423,7 +427,7 @@ impl Table {
     /// Updates the routes for a membership event. Call this before publishing the new member view,
     /// so that calls based on the view reach the run that it shows. Connections that the event ends
     /// stay open until [`handle_published`](Self::handle_published).
-    pub fn handle_event(&mut self, event: &Event) {
+    pub(crate) fn handle_event(&mut self, event: &Event) {
         if let Event::Joined(member) = event {
             self.backoffs.forget(member.addr);
         }
@@ -437,7 +441,7 @@ impl Table {
 
     /// Closes the connections that the membership events so far have ended. Call this after
     /// publishing the new member view, so that a retried call finds the member's current run.
-    pub fn handle_published(&mut self) {
+    pub(crate) fn handle_published(&mut self) {
         let replaced = take(&mut self.replaced).into_iter();
         let open = replaced.filter(|id| self.entries.contains_key(id));
         self.actions.extend(open.map(|id| Action::Close(id, Close::Gone)));
@@ -457,29 +461,29 @@ impl Table {
 
     /// Forgets the members' epochs but keeps their addresses, so that calls may reach any run of a
     /// member. A guest does this when it loses the source of its view.
-    pub fn forget_runs(&mut self) {
+    pub(crate) fn forget_runs(&mut self) {
         let runs = take(&mut self.held);
         self.forgotten.extend(runs.into_iter().map(|(id, run)| (id, run.addr)));
     }
 
     /// Refuses all new connections, dialled or accepted, from now on.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.is_closed = true;
     }
 
     /// Returns the connection that carries the calls to `peer`. Its dial may still be pending.
-    pub fn route(&self, peer: NodeId) -> Option<ConnectionId> {
+    pub(crate) fn route(&self, peer: NodeId) -> Option<ConnectionId> {
         self.routes.get(&peer).copied()
     }
 
     /// Returns the destination at which to dial `peer`, or `None` if it is not a member.
-    pub fn destination(&self, peer: NodeId) -> Option<Destination> {
+    pub(crate) fn destination(&self, peer: NodeId) -> Option<Destination> {
         let addr = self.held.get(&peer).map(|held| &held.addr).or(self.forgotten.get(&peer))?;
         Some(Destination::new(*addr, Some(peer)))
     }
 
     /// Returns whether `to` is connected, and otherwise how recent dials to it went.
-    pub fn reach(&self, now: Instant, to: Destination) -> Reach {
+    pub(crate) fn reach(&self, now: Instant, to: Destination) -> Reach {
         match to.id.and_then(|member| self.route_entry(member)?.peer) {
             Some(_) => Reach::Connected,
             None => self.backoffs.reach(to, now),
@@ -487,7 +491,7 @@ impl Table {
     }
 
     /// Returns whether a dial to `to` would be delayed because of earlier failures.
-    pub fn is_backing_off(&self, now: Instant, to: Destination) -> bool {
+    pub(crate) fn is_backing_off(&self, now: Instant, to: Destination) -> bool {
         self.backoffs.get(to).is_some_and(|backoff| backoff.until > now)
     }
 
@@ -501,12 +505,12 @@ impl Table {
     }
 
     /// Returns the number of connections.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// Returns whether the table has no connections.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 

@@ -18,10 +18,11 @@ use crate::clock::SharedHlc;
 use crate::id::{Epoch, NodeId, fnv1a};
 use crate::layout::LayoutHash;
 use crate::rpc::channel::{Carrier, Channel, Intake, Label, Lost, MailboxId, Message, Token};
+use crate::rpc::internal::MAGIC;
 use crate::rpc::{
     Body, CallPart, CloseReason, Code, Config, Connection, Event, Fingerprint, Headers, Hello,
-    InboundId, LayoutHashes, Loss, MAGIC, MethodName, Priority, Receiver, Request, Shape, Sharing,
-    Side, Status, StreamRef, Transmit,
+    InboundId, LayoutHashes, Loss, MethodName, Priority, Receiver, Request, Shape, Sharing, Side,
+    Status, StreamRef, Transmit,
 };
 use crate::time::Now;
 

@@ -184,7 +184,11 @@ pub use machine::Membership;
 #[cfg(feature = "fuzzing")]
 pub use probe::silence::SilenceStep;
 pub use shared::outbox::{Destination, Plane, Transmit};
-pub use types::config::*;
+pub(crate) use types::config::*;
+pub use types::config::{
+    BROADCAST_LEN_MAX, BROADCASTS_MAX, CLUSTER_DEFAULT, Config, ConfigError, MEMBERS_MAX,
+    MESSAGE_LEN_MAX, Planes, SEEDS_MAX,
+};
 pub use types::death::{Cause, Death};
 pub use types::due::TimeoutReason;
 pub use types::event::{Event, GoneMember, Snapshot};
@@ -193,4 +197,13 @@ pub use types::member::Member;
 pub use types::metadata::{DATA_CENTER_KEY, Metadata, MetadataError, NAME_KEY};
 pub use types::stats::{Sizes, Stats};
 
-pub use crate::wire::update::{ACCUSERS_MAX, METADATA_LEN_MAX, State};
+pub(crate) use crate::wire::update::ACCUSERS_MAX;
+pub use crate::wire::update::{METADATA_LEN_MAX, State};
+
+/// The items that only chinwag's own crates use, through [`crate::__driver`].
+pub(crate) mod internal {
+    pub use super::types::config::{
+        ADDRESSES_ASKED_MAX, CHECK_TRIES, CHECKS_MAX, EVENTS_MAX, EXCHANGES_MAX, FOREIGN_MAX,
+        OUTBOX_MAX, RELAYED_BROADCASTS_MAX, RELAYS_MAX, STREAM_LEN_MAX, TRANSFERS_MAX,
+    };
+}

@@ -21,12 +21,12 @@
 //! | `recv` | the [`Receiver`], which reads without a lock, and the peer's open calls |
 //! | `stream` | the halves of streams, their windows, and [`Event`] |
 //! | `connection` | the state machine, its timers, and its queues of calls that wait for capacity |
-//! | [`channel`] | one-way messages that outlive connections |
+//! | `channel` | one-way messages that outlive connections |
 //!
 //! The driver does the rest: opening and reconnecting streams, choosing a peer, retries, and
 //! encoding messages.
 
-pub mod channel;
+pub(crate) mod channel;
 
 mod connection;
 mod flow;
@@ -36,15 +36,15 @@ mod stream;
 mod types;
 mod wire;
 
+pub use channel::{Lost, MailboxId};
 pub use connection::{Connection, Side};
 pub use flow::budget::Budget;
-pub use flow::receive_budgets::RequestCharge;
-pub use recv::handler_queue::{Admission, HandlerQueue};
+pub(crate) use flow::receive_budgets::RequestCharge;
 pub use recv::receive::Receiver;
-#[doc(hidden)]
-pub use recv::refusals::RefusedCalls;
+pub(crate) use recv::refusals::RefusedCalls;
 pub use stream::Held;
-pub use stream::event::{Event, Flush};
+pub use stream::event::Event;
+pub(crate) use stream::event::Flush;
 pub use types::body::Body;
 pub use types::config::{self, Config, ConfigError};
 pub use types::errors::{
@@ -56,15 +56,24 @@ pub use types::ids::{CallId, InboundId, StreamRef};
 pub use types::loss::Loss;
 pub use types::priority::{Priority, Sharing};
 pub use types::request::{Request, Shape};
-pub use types::sizes::{STREAM_VERSION_MAX, STREAM_VERSION_MIN};
+pub use types::sizes::STREAM_VERSION_MAX;
 pub use types::stats::Stats;
 pub use types::status::{Code, Status};
 pub use types::trash::Trash;
 pub use wire::app_error::AppError;
-pub use wire::hello::{Hello, MAGIC, PeerHello, archive_format};
+pub use wire::hello::{Hello, PeerHello};
 pub(crate) use wire::methods::Method;
 pub use wire::methods::MethodName;
 pub use wire::transmit::{SLICES_MAX, Transmit};
+
+/// The items that only chinwag's own crates use, through [`crate::__driver`].
+pub(crate) mod internal {
+    pub use super::flow::receive_budgets::RequestCharge;
+    pub use super::recv::handler_queue::{Admission, HandlerQueue};
+    pub use super::recv::refusals::RefusedCalls;
+    pub use super::stream::event::Flush;
+    pub use super::wire::hello::{MAGIC, archive_format};
+}
 
 #[cfg(test)]
 mod tests;

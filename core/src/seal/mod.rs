@@ -22,8 +22,6 @@ pub(crate) mod window;
 pub use keyring::{KEYS_MAX, KeyError, KeyId, ParseKeyIdError};
 pub use machine::{Mode, OVERHEAD, Seal};
 pub use opened::{Opened, Refusal, Stats};
-pub use sessions::{SESSIONS_MAX, STAMP_AGE_MAX};
-pub use window::WINDOW;
 
 use core::fmt;
 

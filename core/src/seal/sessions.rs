@@ -16,11 +16,11 @@ use crate::time::WallTime;
 
 /// The maximum number of peers' sessions that are remembered, at about 700 bytes each. Every member
 /// has one session, and starts a new one every ten minutes.
-pub const SESSIONS_MAX: usize = 8_192;
+pub(crate) const SESSIONS_MAX: usize = 8_192;
 
 /// The maximum age, by the local wall clock, of a datagram that starts a session. An older one
 /// counts as a possible replay, unless it is newer than the last one accepted from its sender.
-pub const STAMP_AGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const STAMP_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The AES key and base nonce of one session, derived from a keyring key and the session's salt.
 pub(super) struct Subkey<C: Cryptography> {

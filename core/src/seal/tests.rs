@@ -17,6 +17,7 @@ use hkdf::Hkdf;
 use sha2::{Digest, Sha256};
 
 use super::machine::OVERHEAD;
+use super::sessions::SESSIONS_MAX;
 use super::window::{WINDOW, Window};
 use super::*;
 use crate::clock::Timestamp;

@@ -3,7 +3,7 @@
 
 /// The size of the replay window: the number of most recent counters that may arrive out of order,
 /// once each. A datagram with an older counter is dropped.
-pub const WINDOW: u64 = 1_024;
+pub(crate) const WINDOW: u64 = 1_024;
 
 /// The length of the bitmap in 64-bit words. It has one more word than the window needs, so that a
 /// whole word can be cleared when the newest counter enters it (RFC 6479).

@@ -7,7 +7,6 @@ use super::{Consistency, NodeSelector, Picks, Preference, SelectError, Topology,
 ///
 /// Any preference for a data centre would send all calls to a single member, as soon as that member
 /// is alone in the preferred one. The levels above `Three` are those of [`Spread`](super::Spread).
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct InTurn;
 

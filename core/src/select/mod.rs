@@ -41,8 +41,6 @@ mod spread;
 mod tests;
 mod topology;
 
-#[doc(hidden)]
-pub use in_turn::InTurn;
 pub use level_names::ParseConsistencyError;
 pub use load::{Load, Outstanding};
 pub use nearest::Nearest;
@@ -51,6 +49,11 @@ pub use power_of_two::PowerOfTwo;
 pub use rendezvous::Rendezvous;
 pub use spread::{LocalFirst, Spread};
 pub use topology::{Candidate, Topology};
+
+/// The items that only chinwag's own crates use, through [`crate::__driver`].
+pub(crate) mod internal {
+    pub use super::in_turn::InTurn;
+}
 
 use alloc::boxed::Box;
 use core::fmt;
@@ -212,7 +215,6 @@ impl NodeSelector for Box<dyn NodeSelector + '_> {
 
 /// The property for which a selector picks a member. It tells a balanced call which other members
 /// would do as well.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Preference {

@@ -34,7 +34,8 @@ impl Picks {
     }
 
     /// Returns whether the list has outgrown its inline storage and uses the heap.
-    pub fn has_spilled(&self) -> bool {
+    #[cfg(test)]
+    pub(super) fn has_spilled(&self) -> bool {
         self.members.spilled()
     }
 

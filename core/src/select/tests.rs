@@ -10,6 +10,7 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
+use super::in_turn::InTurn;
 use super::*;
 use crate::id::NodeId;
 use crate::rng::Rng;

@@ -156,9 +156,8 @@ impl Topology {
     /// Returns a topology in which the local node is selected like any member, if it
     /// [counts](Self::has_local) in this one. Loads and cursors are those of a
     /// [`part`](Self::part).
-    #[doc(hidden)]
     #[must_use]
-    pub fn including_local(&self, before: Option<&Self>) -> Self {
+    pub(crate) fn including_local(&self, before: Option<&Self>) -> Self {
         let local = self.has_local.then(|| (self.local, self.local_data_center()).into());
         self.derive(before, false, sorted(self.candidates().chain(local).collect()))
     }
@@ -328,16 +327,14 @@ impl Topology {
     }
 
     /// Returns the members other than `id`, in cyclic order from `id` on.
-    #[doc(hidden)]
     #[inline]
-    pub fn after(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn after(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
         self.around(self.index(id).map(|at| (at, 0..self.len())))
     }
 
     /// Returns the members of [`Topology::after`] that are in the data centre of `id`.
-    #[doc(hidden)]
     #[inline]
-    pub fn after_in_data_center(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn after_in_data_center(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
         let zone = |at| self.zones.iter().map(Zone::range).find(|zone| zone.contains(&at));
         self.around(self.index(id).and_then(|at| Some((at, zone(at)?))))
     }

@@ -16,9 +16,9 @@ use crate::rng::mix;
 
 /// The lowest protocol version that this build supports. Two peers use the highest version that
 /// both support (§2.2).
-pub const VERSION_MIN: u8 = 1;
+pub(crate) const VERSION_MIN: u8 = 1;
 /// The highest protocol version supported; see [`VERSION_MIN`].
-pub const VERSION_MAX: u8 = 1;
+pub(crate) const VERSION_MAX: u8 = 1;
 /// A flag in a member's versions byte. If set, a connection refused by the member's host is
 /// evidence that the member's process has ended (§4.15.7).
 pub(crate) const REFUSAL_COUNTS: u8 = 1 << 7;
@@ -202,17 +202,6 @@ pub fn check(claim: &[u8]) -> u32 {
     let sum = mix(words.iter().fold(0, |sum, word| mix(sum ^ u64::from_le_bytes(*word))) ^ last);
     let [a, b, c, d, ..] = sum.to_le_bytes();
     u32::from_le_bytes([a, b, c, d])
-}
-
-/// Returns the number of bytes that [`put::varint`] writes for `value`.
-pub const fn varint_len(value: u32) -> usize {
-    match value {
-        0..=0x7f => 1,
-        0x80..=0x3fff => 2,
-        0x4000..=0x1f_ffff => 3,
-        0x20_0000..=0xfff_ffff => 4,
-        _ => 5,
-    }
 }
 
 #[cfg(test)]

@@ -250,3 +250,14 @@ fn no_bytes_make_a_reader_panic() {
         }
     }
 }
+
+/// Returns the number of bytes that [`put::varint`] writes for `value`.
+const fn varint_len(value: u32) -> usize {
+    match value {
+        0..=0x7f => 1,
+        0x80..=0x3fff => 2,
+        0x4000..=0x1f_ffff => 3,
+        0x20_0000..=0xfff_ffff => 4,
+        _ => 5,
+    }
+}

@@ -111,7 +111,7 @@ fn prepare(folder: &Path, count: NonZeroU64) -> Result<()> {
         return Err("it is a file, but `--shards` needs a directory".into());
     }
     std::fs::create_dir_all(folder)?;
-    chinwag::text::sync_folder_of(folder)?;
+    chinwag::extension::sync_folder_of(folder)?;
     for file in folder.read_dir()? {
         let name = file?.file_name();
         let found = name.to_str().and_then(|it| it.split_once("-of-")?.1.parse::<u64>().ok());

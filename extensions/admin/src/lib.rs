@@ -2,10 +2,8 @@
 //!
 //! # Where to look
 //!
-//! [`Admin`] is the extension, and [`Administration`] the service that it adds. The messages of the
-//! service are questions ([`GetStatus`], [`CheckLinks`], [`Describe`], [`ListEvents`],
-//! [`ListGone`], [`Count`], [`ListKeys`]) and commands ([`Leave`], [`Evict`], [`InstallKey`],
-//! [`UseKey`], [`RemoveKey`], [`ForgetReplica`], [`SetVoters`], [`TakeBackup`]).
+//! [`Admin`] is the extension, and [`Administration`] the service that it adds. [`wire`] has the
+//! messages of the service.
 //!
 //! The extension does not start, stop or supervise processes, and it keeps nothing on disk.
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -20,17 +18,28 @@ mod service;
 mod status;
 mod store;
 
-pub use answers::{
-    ConnectionCounts, Counts, Description, GoneMember, Keys, MethodCounts, SeenEvent,
-};
-pub use links::CheckLinks;
-pub use messages::{
-    Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,
-    RemoveKey, UseKey,
-};
-pub use raft::{BackupTaken, SetVoters, TakeBackup};
+// The README imports this from the root, so the rustdoc shows it there.
+#[doc(inline)]
+pub use self::wire::Describe;
 pub use service::Administration;
-pub use status::{ConditionReport, GetStatus, NodeStatus, PartReport};
+
+/// The messages of the service [`Administration`], and their replies.
+///
+/// The questions are [`GetStatus`](wire::GetStatus), [`CheckLinks`](wire::CheckLinks),
+/// [`Describe`], [`ListEvents`](wire::ListEvents), [`ListGone`](wire::ListGone),
+/// [`Count`](wire::Count) and [`ListKeys`](wire::ListKeys). The other messages are commands.
+pub mod wire {
+    pub use crate::answers::{
+        ConnectionCounts, Counts, Description, GoneMember, Keys, MethodCounts, SeenEvent,
+    };
+    pub use crate::links::CheckLinks;
+    pub use crate::messages::{
+        Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,
+        RemoveKey, UseKey,
+    };
+    pub use crate::raft::{BackupTaken, SetVoters, TakeBackup};
+    pub use crate::status::{ConditionReport, GetStatus, NodeStatus, PartReport};
+}
 
 use std::sync::Arc;
 

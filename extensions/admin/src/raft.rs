@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::extension::{NodeExt, Part};
 use chinwag::messages::{Layouts, Message, Never, Streaming};
-use chinwag::part::Part;
 use chinwag::server::{Handler, StreamHandler};
 use chinwag::{Context, Incoming, Layout, Outgoing, Raw, Status, View};
 use rkyv::{Archive, Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! [`GetStatus`]: a node's readiness, and its view of each part that needs a majority.
 
+use chinwag::extension::{NodeExt, PartStatus};
 use chinwag::messages::{Layouts, Message};
 use chinwag::monitoring::ConditionState;
-use chinwag::part::PartStatus;
 use chinwag::{Layout, Node};
 use rkyv::{Archive, Deserialize, Serialize};
 

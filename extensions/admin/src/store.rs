@@ -49,7 +49,8 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{Admin, Administration, ForgetReplica};
+    use crate::wire::ForgetReplica;
+    use crate::{Admin, Administration};
 
     /// Stands in for the store, and fails with the seconds that it is given.
     struct Timed;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag::body::EncodeError;
 use chinwag::error::{AddServiceError, Malformed, MetadataError, MetricError};
-use chinwag::protocol::excerpt;
+use chinwag::extension::excerpt;
 use chinwag::{NodeId, Status, message};
 
 use crate::limits::{NAME_LEN_MAX, NAMES_MAX, SLOTS_MAX, TERM_RANGE, VOTERS_MAX};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use chinwag::__private::Grace;
+use chinwag::extension::{ConditionExt, Grace, NodeExt, WorkGuardExt};
 use chinwag::protocol::time::Instant;
 use chinwag::{ClusterExtension, Code, Guest, Node, NodeId, Status};
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use chinwag::cluster::WorkGuard;
+use chinwag::extension::WorkGuardExt;
 use chinwag::limits::LEAVE_GUARD_WAIT_MAX;
 
 use crate::shared::{Shared, lock};

@@ -24,7 +24,6 @@ mod lease;
 mod leave;
 pub mod limits;
 #[cfg(feature = "fuzzing")]
-#[doc(hidden)]
 pub mod machine;
 #[cfg(not(feature = "fuzzing"))]
 #[allow(unreachable_pub, reason = "the feature `fuzzing` exports it")]

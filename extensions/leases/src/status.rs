@@ -1,6 +1,6 @@
 //! The state of the leases for `chinwag status`.
 
-use chinwag::part::{Part, PartStatus};
+use chinwag::extension::{Part, PartStatus};
 
 use crate::shared::{Shared, lock};
 

@@ -5,6 +5,7 @@ use std::mem;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
+use chinwag::extension::NodeExt;
 use chinwag::protocol::time::{Instant, Now};
 use chinwag::{NodeId, Status, Watch};
 use futures_lite::future::or;
@@ -408,7 +409,7 @@ impl Task {
         let said = |id| replies.get(&id).map_or("has not answered", String::as_str);
 
         let parts: Vec<_> = quorum.voters().map(|id| format!("voter {id} {}", said(id))).collect();
-        chinwag::text::printable(&parts.join("; "))
+        chinwag::extension::printable(&parts.join("; "))
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) fn warn(set: &Set, slot: u32, trouble: Trouble, message: impl fmt::Di
         is_first
     });
 
-    let message = chinwag::text::printable(&message.to_string());
+    let message = chinwag::extension::printable(&message.to_string());
     if is_first {
         warn!(target: LOG, %local, name, slot, "{message} (further slots are logged at DEBUG)");
     } else {

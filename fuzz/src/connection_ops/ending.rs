@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::rpc::{CloseReason, Connection};
 
 use super::{DRAIN_TIMEOUT, Side, Story, ledger};

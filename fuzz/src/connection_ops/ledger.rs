@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::rng::Rng;
 use chinwag_core::rpc::{
     CallId, CloseReason, Connection, Event, Held, InboundId, RequestError, RespondError, Shape,

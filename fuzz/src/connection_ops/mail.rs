@@ -1,8 +1,9 @@
 //! [`Mail`]: one side's one-way messages. Neither side offers channels, so the peer acknowledges
 //! them by count (`docs/protocol.md` §5.6.8).
 
-use chinwag_core::rpc::channel::{Carrier, Channel, MailboxId, Message};
-use chinwag_core::rpc::{Config, Loss};
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::channel::{Carrier, Channel, Message};
+use chinwag_core::rpc::{Config, Loss, MailboxId};
 use chinwag_core::time::Now;
 
 use crate::stream::End;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::secure::Ring;
+use chinwag_core::__driver::TableExt;
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::endpoint::{Action, Close, ConnectionId, Endpoint, Output, Report};
 use chinwag_core::id::{Epoch, NodeId};

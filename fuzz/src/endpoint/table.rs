@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chinwag_core::endpoint::{
-    Action, BACKOFF_MAX, BACKOFF_MIN, Close, ConnectionId, NoConnection, STRANGER_IDLE_MIN, Table,
-};
+use chinwag_core::__driver::TableExt;
+use chinwag_core::__driver::endpoint::{BACKOFF_MAX, BACKOFF_MIN, STRANGER_IDLE_MIN};
+use chinwag_core::endpoint::{Action, Close, ConnectionId, NoConnection, Table};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{Destination, Event, Member};
 use chinwag_core::rpc::{Hello, PeerHello};

@@ -4,7 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chinwag_core::membership::{CHECK_TRIES, Cause, Member};
+use chinwag_core::__driver::membership::CHECK_TRIES;
+use chinwag_core::membership::{Cause, Member};
 use chinwag_core::time::Instant;
 
 use super::{Ping, Story, TURNS_MAX};

@@ -10,7 +10,7 @@
 //! The sender is a handle that calls the leader, or the leader that calls a follower. A caller
 //! without the header cannot check fields, and gets a plain refusal.
 
-use chinwag::protocol::excerpt;
+use chinwag::extension::excerpt;
 
 use crate::network::Header;
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
-use chinwag::__private::IgnoredFields;
 use chinwag::codec::{CborCodec, CodecError};
+use chinwag::extension::IgnoredFields;
 use chinwag::messages::{Cbor, Codec, Encoded, Layouts, Method, Never, Streaming};
 use chinwag::{Bytes, Raw};
 use openraft::raft::{

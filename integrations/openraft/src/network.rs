@@ -14,9 +14,9 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use chinwag::__private::IgnoredFields;
 use chinwag::cluster::WeakNode;
 use chinwag::codec::CborCodec;
+use chinwag::extension::IgnoredFields;
 use chinwag::messages::{Cbor, Codec, Method, Streaming};
 use chinwag::{Bytes, Code, NodeRuntime, Raw, Status};
 use futures_lite::future::or;

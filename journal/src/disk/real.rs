@@ -83,7 +83,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_folder_of(&self, path: &Path) -> io::Result<()> {
-        chinwag::text::sync_folder_of(path)
+        chinwag::extension::sync_folder_of(path)
     }
 
     #[expect(clippy::disallowed_methods, reason = "the thread is one for blocking work")]

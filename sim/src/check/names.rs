@@ -1,6 +1,6 @@
 //! [`World::name`]: the DNS names of hosts.
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 
 use super::world::World;
 use crate::base::host::HostId;

@@ -5,7 +5,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 use chinwag_core::rng::mix;
 use tracing::subscriber::{NoSubscriber, with_default};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 
 use crate::base::host::HostId;
 

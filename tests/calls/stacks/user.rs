@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use chinwag::messages::{call_fingerprint, stream_fingerprint};
 use chinwag::protocol::rng::Rng;
-use chinwag::protocol::rpc::channel::MailboxId;
-use chinwag::protocol::rpc::{Body, Loss, Request, Shape};
+use chinwag::protocol::rpc::{Body, Loss, MailboxId, Request, Shape};
 use chinwag::protocol::stack::{Call, Event, FlushId, PeerRequest, Stack};
 use chinwag::protocol::time::{Instant, Now};
 use chinwag::{Code, NodeId, Status, View};

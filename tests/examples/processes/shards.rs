@@ -149,7 +149,7 @@ async fn a_process_answers_the_tool_and_is_not_healthy_once_it_is_evicted() {
     let other = other.seeds([process.node.clone()]).start().await.expect("a free port");
     other.wait_for(|view| view.live() == 2, secs(90)).await.expect("it joins");
     let admin = other.client::<chinwag_admin::Administration>(1).timeout(secs(90));
-    let counts = admin.call(&chinwag_admin::Count).await.expect("it has the extension");
+    let counts = admin.call(&chinwag_admin::wire::Count).await.expect("it has the extension");
     assert!(counts.totals.iter().any(|total| total.0 == "chinwag_ready"));
     assert_eq!(process.ask("GET", "/live", b"").0, 200);
     other.evict(1).expect("it is a member");

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chinwag_tokio::chinwag::text;
+use chinwag_tokio::cluster::{cluster_warning, seed_warnings};
 use chinwag_tokio::security::KeyId;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -77,14 +77,12 @@ impl Args {
     /// Warns of the values that may explain a failure to connect.
     pub(crate) fn warn_of_typos(&self) {
         let empty = empty_variables().into_iter().map(|(_, why)| why);
-        empty
-            .chain(text::cluster_warning(&self.cluster.name))
-            .for_each(|warning| output::warn(&warning));
+        empty.chain(cluster_warning(&self.cluster.name)).for_each(|warning| output::warn(&warning));
     }
 
     /// Warns of mistyped seeds, which would go unnoticed while another seed answers.
     pub(crate) fn warn_of_seeds(&self) {
-        for warning in self.cluster.seeds.iter().flat_map(|list| text::seed_warnings(list)) {
+        for warning in self.cluster.seeds.iter().flat_map(|list| seed_warnings(list)) {
             output::warn(&warning);
         }
     }

@@ -3,8 +3,9 @@
 use std::io::{self, IsTerminal as _, Read as _};
 use std::time::Duration;
 
-use chinwag_admin::{
-    Count, Counts, Describe, Evict, GoneMember, Leave, ListEvents, MethodCounts, SeenEvent,
+use chinwag_admin::Describe;
+use chinwag_admin::wire::{
+    Count, Counts, Evict, GoneMember, Leave, ListEvents, MethodCounts, SeenEvent,
 };
 use chinwag_tokio::monitoring::Metric;
 use chinwag_tokio::{Code, NodeId};

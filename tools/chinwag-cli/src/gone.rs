@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use chinwag_admin::{GoneMember, ListGone};
+use chinwag_admin::wire::{GoneMember, ListGone};
 use chinwag_tokio::{NodeId, Status};
 
 use crate::session::{Answered, Session};

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use chinwag_admin::{InstallKey, Keys, ListKeys, RemoveKey, UseKey};
+use chinwag_admin::wire::{InstallKey, Keys, ListKeys, RemoveKey, UseKey};
 use chinwag_tokio::cluster::Cause;
 use chinwag_tokio::protocol::seal::KEY_ID_KEY;
 use chinwag_tokio::security::KeyId;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use chinwag_admin::{Administration, Counts, MethodCounts};
+use chinwag_admin::Administration;
+use chinwag_admin::wire::{Counts, MethodCounts};
 use chinwag_tokio::Service as _;
 use chinwag_tokio::protocol::time::Instant;
 use serde::Serialize;
@@ -152,7 +153,7 @@ pub(crate) fn quantile(buckets: &[(u64, u64)], q: f64) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use chinwag_admin::ConnectionCounts;
+    use chinwag_admin::wire::ConnectionCounts;
 
     use super::*;
 

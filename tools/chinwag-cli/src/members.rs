@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chinwag_admin::{Describe, GoneMember};
+use chinwag_admin::Describe;
+use chinwag_admin::wire::GoneMember;
 use chinwag_tokio::protocol::membership::{DATA_CENTER_KEY, NAME_KEY};
 use chinwag_tokio::protocol::seal::KEY_ID_KEY;
 use chinwag_tokio::{Member, NodeId, Status};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chinwag_admin::GoneMember;
+use chinwag_admin::wire::GoneMember;
 use chinwag_tokio::cluster::Snapshot;
 use chinwag_tokio::{Member, NodeId};
 use serde_json::Value;

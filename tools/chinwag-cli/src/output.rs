@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
-pub(crate) use chinwag_tokio::chinwag::text::printable;
+pub(crate) use chinwag_tokio::extension::printable;
 use ratatui::text::Span;
 use serde_json::Value;
 

@@ -4,8 +4,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chinwag_admin::{Administration, BackupTaken, SetVoters, TakeBackup};
-use chinwag_tokio::chinwag::text::sync_folder_of;
+use chinwag_admin::Administration;
+use chinwag_admin::wire::{BackupTaken, SetVoters, TakeBackup};
+use chinwag_tokio::extension::sync_folder_of;
 use clap::Subcommand;
 use serde_json::json;
 use tempfile::NamedTempFile;

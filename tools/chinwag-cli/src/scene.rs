@@ -5,7 +5,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_admin::{Count, Counts, GoneMember};
+use chinwag_admin::wire::{Count, Counts, GoneMember};
 use chinwag_tokio::cluster::Snapshot;
 use chinwag_tokio::protocol::time::Now;
 use chinwag_tokio::{Event, Member};

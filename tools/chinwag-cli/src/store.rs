@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal as _, Write as _};
 
-use chinwag_admin::ForgetReplica;
+use chinwag_admin::wire::ForgetReplica;
 use chinwag_store::ReplicaState;
 use chinwag_store::operator::{Describe, Operator, PendingHandOvers, Report};
 use chinwag_tokio::{Code, Member, NodeId, Status};

@@ -12,6 +12,7 @@ mod lacking;
 
 use std::time::Duration;
 
+use chinwag_core::__driver::TopologyExt;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Preference, Topology};

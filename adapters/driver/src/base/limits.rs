@@ -4,8 +4,8 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use chinwag_core::__driver::{drain, endpoint};
 use chinwag_core::rpc::Connection;
-use chinwag_core::{drain, endpoint};
 
 /// The maximum nesting depth of pointers in an archived message. Validation recurses once per
 /// level, and a peer chooses the depth. Without a limit, 1.6 MB of nested boxes overflow a 2 MiB
@@ -25,7 +25,7 @@ pub(crate) const INBOX_FRAMES_MAX: usize = 256;
 pub(crate) const INBOX_FAILURES_MAX: usize = 1_024;
 
 /// The maximum number of a node's connections, dialled and accepted, including those of
-/// non-members: [`endpoint::CONNECTIONS_MAX`]. It is far above what one node uses at once, and
+/// non-members: 4,096. It is far above what one node uses at once, and
 /// below a service's usual limit of 65,536 file descriptors.
 pub const CONNECTIONS_MAX: usize = endpoint::CONNECTIONS_MAX;
 
@@ -106,10 +106,10 @@ pub const HANDLERS_MIN: usize = 1_024;
 /// deeper handler starts as a task, because each level takes some kilobytes of stack.
 pub(crate) const NESTED_IN_PLACE_MAX: u8 = 8;
 
-/// The wait after the first failure to connect: [`endpoint::BACKOFF_MIN`].
+/// The wait after the first failure to connect: 50 ms.
 pub const BACKOFF_MIN: Duration = endpoint::BACKOFF_MIN;
 
-/// The longest wait before another attempt to connect: [`endpoint::BACKOFF_MAX`].
+/// The longest wait before another attempt to connect: 2 s.
 pub const BACKOFF_MAX: Duration = endpoint::BACKOFF_MAX;
 
 /// The time that a load-balanced call waits for a new connection before it prefers a connected
@@ -161,7 +161,7 @@ pub(crate) const DATAGRAMS_PER_TURN_MAX: usize = 64;
 ///
 /// It covers any burst that membership accepts. Even a socket with room makes a burst wait, because
 /// tokio grants a task only 128 operations per poll.
-pub(crate) const DATAGRAMS_WAITING_MAX: usize = chinwag_core::membership::OUTBOX_MAX;
+pub(crate) const DATAGRAMS_WAITING_MAX: usize = chinwag_core::__driver::membership::OUTBOX_MAX;
 
 /// The maximum number of connections that the node task accepts per iteration of its loop.
 pub(crate) const ACCEPTS_PER_TURN_MAX: usize = 16;

@@ -15,7 +15,7 @@ pub mod runtime;
 pub(crate) mod sharded;
 pub(crate) mod streak;
 pub(crate) mod sync;
-pub mod text;
+pub(crate) mod text;
 pub(crate) mod warned;
 pub(crate) mod watermark;
 

@@ -14,7 +14,7 @@ use std::iter::once;
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
-use chinwag_core::rpc::RequestCharge;
+use chinwag_core::__driver::rpc::RequestCharge;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
 
 use crate::base::sync::lock;

@@ -31,7 +31,8 @@ pub(crate) fn trim(text: &str) -> &str {
 /// each is `host:port` is not checked.
 ///
 /// ```
-/// let seeds: Vec<_> = chinwag::text::seeds("db-1:7000, db-2:7000 [::1]:7000,").collect();
+/// let list = "db-1:7000, db-2:7000 [::1]:7000,";
+/// let seeds: Vec<_> = chinwag::cluster::split_seeds(list).collect();
 /// assert_eq!(seeds, ["db-1:7000", "db-2:7000", "[::1]:7000"]);
 /// ```
 pub fn seeds(list: &str) -> impl Iterator<Item = &str> {
@@ -47,7 +48,7 @@ pub fn seeds(list: &str) -> impl Iterator<Item = &str> {
 /// of writing. Use it before you print a peer's name, metadata or message.
 ///
 /// ```
-/// assert_eq!(chinwag::text::printable("a\u{1b}[2Jb\n"), "a\u{fffd}[2Jb\u{fffd}");
+/// assert_eq!(chinwag::extension::printable("a\u{1b}[2Jb\n"), "a\u{fffd}[2Jb\u{fffd}");
 /// ```
 pub fn printable(text: &str) -> String {
     let is_unsafe = |char: char| {

@@ -4,7 +4,7 @@
 //! They wait for the end of the leave, and fail then. If they failed at once, a task that retries
 //! them would keep a core busy.
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::rpc::{Code, Status};
 
 use super::target::Target;

@@ -4,8 +4,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use chinwag_core::id::NodeId;
-use chinwag_core::rpc::Status;
-use chinwag_core::rpc::channel::MailboxId;
+use chinwag_core::rpc::{MailboxId, Status};
 
 use crate::call::options::{CallOptions, call_options};
 use crate::call::outbound::OutboundRequest;

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::rpc::{Code, MethodName, Shape, Status};
 use chinwag_core::time::{Instant, Now};
 

@@ -1,7 +1,7 @@
 //! The members that are *presumed dead*: they were declared dead for not answering. A guest may
 //! still reach them, if only the source of its view has lost them (`docs/protocol.md` §5.15.8).
 
-use chinwag_core::guest::sources::silent_members as presumed_dead;
+use chinwag_core::__driver::guest::sources::silent_members as presumed_dead;
 use chinwag_core::membership::{Destination, Snapshot};
 use chinwag_core::time::Now;
 

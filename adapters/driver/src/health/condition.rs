@@ -103,31 +103,6 @@ impl Condition {
         self.set(ConditionState::Failed, reason.into());
     }
 
-    /// Reports a failure that only a restart repairs, which ends [`Node::run`](crate::Node::run).
-    #[doc(hidden)]
-    pub fn set_failed_fatally(&self, reason: String) {
-        self.set_failed(reason.clone());
-        let mut table = lock(&self.all.table);
-        if table.entries.get(&self.name).is_some_and(|entry| entry.number == self.number) {
-            let name = self.name.to_string();
-            let status = ConditionStatus { name, state: ConditionState::Failed, reason };
-            table.fatal_failure.get_or_insert(status);
-        }
-        drop(table);
-        self.all.waiters.wake_all();
-    }
-
-    /// Sets how the calls that need this condition are treated until it is next met. A new
-    /// condition has [`Grace::None`]. Does nothing while the condition is met.
-    #[doc(hidden)]
-    pub fn set_grace(&self, grace: Grace) {
-        let mut table = lock(&self.all.table);
-        let own = table.entries.get_mut(&self.name).filter(|entry| entry.number == self.number);
-        if let Some(entry) = own {
-            entry.outage.set_grace(grace);
-        }
-    }
-
     /// Removes the condition, because the node no longer has the part.
     pub fn remove(&self) {
         let is_own = |entry: &Entry| entry.number == self.number;
@@ -154,6 +129,38 @@ impl Condition {
         };
         if has_changed {
             self.all.waiters.wake_all();
+        }
+    }
+}
+
+/// The methods of a [`Condition`] that only extensions need.
+pub trait ConditionExt {
+    /// Reports a failure that only a restart repairs, which ends [`Node::run`](crate::Node::run).
+    fn set_failed_fatally(&self, reason: String);
+
+    /// Sets how the calls that need this condition are treated until it is next met. A new
+    /// condition has [`Grace::None`]. Does nothing while the condition is met.
+    fn set_grace(&self, grace: Grace);
+}
+
+impl ConditionExt for Condition {
+    fn set_failed_fatally(&self, reason: String) {
+        self.set_failed(reason.clone());
+        let mut table = lock(&self.all.table);
+        if table.entries.get(&self.name).is_some_and(|entry| entry.number == self.number) {
+            let name = self.name.to_string();
+            let status = ConditionStatus { name, state: ConditionState::Failed, reason };
+            table.fatal_failure.get_or_insert(status);
+        }
+        drop(table);
+        self.all.waiters.wake_all();
+    }
+
+    fn set_grace(&self, grace: Grace) {
+        let mut table = lock(&self.all.table);
+        let own = table.entries.get_mut(&self.name).filter(|entry| entry.number == self.number);
+        if let Some(entry) = own {
+            entry.outage.set_grace(grace);
         }
     }
 }

@@ -4,5 +4,5 @@
 pub(crate) mod condition;
 pub(crate) mod node_health;
 pub(crate) mod outage;
-pub mod part;
+pub(crate) mod part;
 pub(crate) mod refusal;

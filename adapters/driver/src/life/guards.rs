@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 
 use crate::base::debug_as_display;
 use crate::life::leave::{GuardKind, GuardTable, Owner, Rank};
@@ -78,15 +78,6 @@ impl WorkGuard {
         self.0.leaving()
     }
 
-    /// Returns this guard, which now fails no [`Node::run`](crate::Node::run) if its work is cut
-    /// off. It is for an extension whose last work needs other nodes, which may be gone.
-    #[doc(hidden)]
-    pub fn best_effort(self) -> Self {
-        let LeaveGuard { life, key } = &self.0;
-        life.leave.with(|state| state.guards.set_owner(*key, Owner::BestEffort));
-        self
-    }
-
     /// Waits until the node's handlers have ended, so that the holder can act after them, for
     /// example to flush what they have written. It can still use the cluster.
     ///
@@ -121,18 +112,6 @@ impl WorkGuard {
                 && (is_latest(GuardKind::Last) || self.awaits_late_guard(guards))
         };
         self.await_turn(GuardKind::AfterHandlers, is_turn).await;
-    }
-
-    /// Waits until the handlers have ended and every guard that awaits [`WorkGuard::drained`] is
-    /// dropped, even an earlier one. It is for a resource that their holders may use, such as a
-    /// lease. No part of `drain_timeout` is reserved for it.
-    #[doc(hidden)]
-    pub async fn drained_late(&self) {
-        let is_turn = |guards: &GuardTable| {
-            let others = guards.summary();
-            !others.with_handlers && !others.after_handlers
-        };
-        self.await_turn(GuardKind::Late, is_turn).await;
     }
 
     /// Waits like [`WorkGuard::drained`], and also until the node's leases have ended, or the
@@ -178,6 +157,35 @@ impl WorkGuard {
         if let Some(task) = TaskGuard::current(life) {
             task.handle_drained();
         }
+    }
+}
+
+/// The methods of a [`WorkGuard`] that only extensions need.
+pub trait WorkGuardExt {
+    /// Returns this guard, which now fails no [`Node::run`](crate::Node::run) if its work is cut
+    /// off. It is for an extension whose last work needs other nodes, which may be gone.
+    #[must_use]
+    fn best_effort(self) -> Self;
+
+    /// Waits until the handlers have ended and every guard that awaits [`WorkGuard::drained`] is
+    /// dropped, even an earlier one. It is for a resource that their holders may use, such as a
+    /// lease. No part of `drain_timeout` is reserved for it.
+    fn drained_late(&self) -> impl Future<Output = ()> + Send;
+}
+
+impl WorkGuardExt for WorkGuard {
+    fn best_effort(self) -> Self {
+        let LeaveGuard { life, key } = &self.0;
+        life.leave.with(|state| state.guards.set_owner(*key, Owner::BestEffort));
+        self
+    }
+
+    async fn drained_late(&self) {
+        let is_turn = |guards: &GuardTable| {
+            let others = guards.summary();
+            !others.with_handlers && !others.after_handlers
+        };
+        self.await_turn(GuardKind::Late, is_turn).await;
     }
 }
 

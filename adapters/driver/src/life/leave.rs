@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::Poll;
 
-use chinwag_core::drain::{Drain, Guards, Phase};
+use chinwag_core::__driver::drain::{Drain, Guards, Phase};
 use chinwag_core::rpc;
 use chinwag_core::time::Instant;
 
@@ -264,7 +264,7 @@ impl GuardTable {
 mod tests {
     use std::task::Waker;
 
-    use chinwag_core::drain::OpenWork;
+    use chinwag_core::__driver::drain::OpenWork;
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::rpc;
 
 use crate::base::streak::Streak;

@@ -6,8 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chinwag_core::id::NodeId;
-use chinwag_core::rpc::Status;
-use chinwag_core::rpc::channel::{Lost, MailboxId};
+use chinwag_core::rpc::{Lost, MailboxId, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::limits::LOSSES_MAX;

@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 
 use crate::base::runtime::{BoxFuture, Runtime};
 use crate::base::text;

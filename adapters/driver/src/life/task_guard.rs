@@ -11,7 +11,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 
 use crate::life::leave::{GuardKind, Owner};
 use crate::life::lifecycle::Life;

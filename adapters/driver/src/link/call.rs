@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::rpc::{CallId, Code, Held, Status, StreamRef};
 
 use super::handle::{Begun, Link};

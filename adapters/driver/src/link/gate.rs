@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{Context, Poll, Waker};
 
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::rpc::{Connection, Priority};
 use chinwag_core::time::Instant;
 

@@ -9,12 +9,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Waker;
 
 use bytes::Bytes;
-use chinwag_core::drain::link::is_busy;
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::drain::link::is_busy;
+use chinwag_core::__driver::rpc::RequestCharge;
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{
     CallId, Connection, Fingerprint, GossipError, InboundId, MethodName, PeerHello, Receiver,
-    RequestCharge, RequestError, RespondError, Side, Stats, StreamRef,
+    RequestError, RespondError, Side, Stats, StreamRef,
 };
 use chinwag_core::time::{Instant, Now};
 

@@ -6,9 +6,10 @@
 
 use std::task::Waker;
 
-use chinwag_core::drain::OpenWork;
-use chinwag_core::drain::link::{LinkFacts, awaits_go_away};
-use chinwag_core::drain::subscription::{Subscription, find_idle, idle_status};
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::drain::OpenWork;
+use chinwag_core::__driver::drain::link::{LinkFacts, awaits_go_away};
+use chinwag_core::__driver::drain::subscription::{Subscription, find_idle, idle_status};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::time::{Instant, Now};

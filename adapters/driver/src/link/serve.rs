@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chinwag_core::rpc::{Event, RefusedCalls};
+use chinwag_core::__driver::rpc::RefusedCalls;
+use chinwag_core::rpc::Event;
 use chinwag_core::time::Now;
 
 use crate::link::handle::Link;

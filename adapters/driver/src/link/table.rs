@@ -12,7 +12,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::Poll;
 
 use arc_swap::ArcSwap;
-use chinwag_core::endpoint::{Access, Action, Close, ConnectionId, NoConnection, Reach, Table};
+use chinwag_core::__driver::TableExt;
+use chinwag_core::__driver::endpoint::Reach;
+use chinwag_core::endpoint::{Access, Action, Close, ConnectionId, NoConnection, Table};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{PeerHello, Receiver};

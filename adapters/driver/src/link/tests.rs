@@ -11,8 +11,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::__driver::drain::{Connections, OpenWork};
+use chinwag_core::__driver::{ConnectionExt, TableExt};
 use chinwag_core::clock::SharedHlc;
-use chinwag_core::drain::{Connections, OpenWork};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::membership::{self, Destination, Member};
 use chinwag_core::rpc::{
@@ -411,7 +412,8 @@ fn a_leave_waits_for_a_message_that_arrives_together_with_the_go_away() {
     let link = pair.connect();
     let leaver = &pair.sides[1];
     let accepted = leaver.links.find(NodeId::new(1)).expect("it is connected");
-    let mut records = chinwag_core::rpc::channel::Records::<()>::new(&leaver.links.node.rpc, 0);
+    let mut records =
+        chinwag_core::__driver::rpc::channel::Records::<()>::new(&leaver.links.node.rpc, 0);
     accepted.name_record(|origin| records.connect(origin));
     accepted.task_waker.wake();
     pair.runtime.run();

@@ -28,7 +28,8 @@ use bytes::Bytes;
 use chinwag_core::layout::{Description, Layout, TypeLayout};
 
 use crate::message::malformed::Malformed;
-use crate::message::method::{Body, Described, Raw, sealed::Sealed};
+use crate::message::method::{Body, Described, Raw};
+use crate::message::sealed::Sealed;
 
 #[cfg(feature = "cbor")]
 pub use cbor::{Cbor, CborCodec};
@@ -77,7 +78,7 @@ pub trait Codec<T>: 'static {
 pub struct Encoded<T, C> {
     value: Arc<T>,
     /// The encoded bytes. They count against the flow control of their connection until dropped.
-    received: Bytes,
+    pub(crate) received: Bytes,
     codec: PhantomData<fn() -> C>,
 }
 
@@ -109,12 +110,6 @@ impl<T, C> Encoded<T, C> {
         Arc::try_unwrap(value).map_err(|value| Self { value, received, codec })
     }
 
-    /// Returns the bytes from which the value was decoded, or none if it was not received.
-    #[doc(hidden)]
-    pub fn __received(&self) -> &[u8] {
-        &self.received
-    }
-
     /// Returns the shared pointer to the value, without cloning the value.
     pub fn into_arc(self) -> Arc<T> {
         self.value
@@ -123,8 +118,6 @@ impl<T, C> Encoded<T, C> {
 
 impl<T: Send + Sync + 'static, C: Codec<T>> Body for Encoded<T, C> {
     type Received = Self;
-    const LAYOUT: [usize; 2] = Raw::LAYOUT;
-    const CODEC: Option<TypeLayout> = Some(TypeLayout::of_archived::<Format<T, C>>());
 
     fn encode(&self) -> Result<Bytes, CodecError> {
         C::encode(&self.value).map(Bytes::from)
@@ -139,7 +132,10 @@ impl<T: Send + Sync + 'static, C: Codec<T>> Body for Encoded<T, C> {
 
 impl<T: Send + Sync + 'static, C: Codec<T>> Described for Encoded<T, C> {}
 
-impl<T, C> Sealed for Encoded<T, C> {}
+impl<T: 'static, C: Codec<T>> Sealed for Encoded<T, C> {
+    const LAYOUT: [usize; 2] = Raw::LAYOUT;
+    const CODEC: Option<TypeLayout> = Some(TypeLayout::of_archived::<Format<T, C>>());
+}
 
 /// A marker type whose layout is the name of the codec `C`. It stands for an encoded body when
 /// layouts are compared.

@@ -57,12 +57,6 @@ impl Layouts {
         Self { error: E::LAYOUT, ..self }
     }
 
-    /// Returns the hash of the layout of `E`, which is computed once.
-    #[doc(hidden)]
-    pub fn error_hash<E: AppError + 'static>() -> Option<LayoutHash> {
-        Self::NONE.with_error::<E>().hashes(TypeId::of::<fn() -> E>()).get(CallPart::Error)
-    }
-
     /// Returns these layouts, with each missing part taken from `other`.
     pub(super) const fn or(self, other: Self) -> Self {
         const fn or(one: Option<TypeLayout>, other: Option<TypeLayout>) -> Option<TypeLayout> {
@@ -134,6 +128,11 @@ impl Layouts {
             known.fold(LayoutHashes::NONE, |all, (part, layout)| all.with(part, layout.hash()));
         slot.get_or_init(|| Box::new(Entry { key, hashes, next: OnceLock::new() }))
     }
+}
+
+/// Returns the hash of the layout of `E`, which is computed once.
+pub fn error_hash<E: AppError + 'static>() -> Option<LayoutHash> {
+    Layouts::NONE.with_error::<E>().hashes(TypeId::of::<fn() -> E>()).get(CallPart::Error)
 }
 
 const BUCKETS: usize = 256;

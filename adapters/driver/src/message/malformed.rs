@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::fmt;
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 
 use crate::base::limits::DEPTH_MAX;
 

@@ -18,9 +18,10 @@ use crate::message::archive::Packed;
 use crate::message::layouts::Layouts;
 use crate::message::malformed::Malformed;
 use crate::message::reply_errors::ErrorTest;
+use crate::message::sealed::Sealed;
 use crate::message::view::{ALIGN, View};
+use crate::message::width;
 use crate::message::width::Check;
-use crate::message::{archive, width};
 
 /// A type that can be the body of a message: any [`Payload`] or a [`View`] of it, which are both
 /// received as that view; [`Raw`], which is received as [`Bytes`]; or
@@ -32,49 +33,14 @@ use crate::message::{archive, width};
     note = "wrap a serde type in `Json` or `Cbor`, and a prost type in `Proto` (the features \
             `json`, `cbor` and `prost`); wrap bytes in `Raw`"
 )]
-pub trait Body: Send + Sync + Sized + sealed::Sealed + 'static {
+pub trait Body: Send + Sync + Sized + Sealed + 'static {
     /// The type in which the receiver gets the body.
     type Received: Clone + Send + Sync + 'static;
 
-    /// The size and alignment of the archived type, in bytes. They are part of a method's
-    /// fingerprint.
-    #[doc(hidden)]
-    const LAYOUT: [usize; 2];
-
-    /// Whether a stream direction of this type carries chunks. It is `false` only for [`Never`].
-    #[doc(hidden)]
-    const IS_CHUNK: bool = true;
-
-    /// Whether received bytes are validated. Raw bytes are not.
-    #[doc(hidden)]
-    const IS_VALIDATED: bool = true;
-
-    /// The deep layout that names an encoded body's codec. It applies even if the method declares
-    /// no layouts.
-    #[doc(hidden)]
-    const CODEC: Option<TypeLayout> = None;
-
     /// Returns the body's bytes for the wire.
-    #[doc(hidden)]
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
-    /// Like `encode`, but may leave the bytes in the thread's scratch buffer. It is for senders
-    /// that pass them to a connection at once.
-    #[doc(hidden)]
-    #[inline]
-    fn __pack(&self) -> Result<Packed, Box<dyn std::error::Error + Send + Sync>> {
-        self.encode().map(Packed::from)
-    }
-
-    /// Returns whether the body is a view that may hold a receive buffer.
-    #[doc(hidden)]
-    #[inline]
-    fn __may_be_charged(&self) -> bool {
-        false
-    }
-
     /// Validates or decodes received `bytes`, and returns them as the receiver's type.
-    #[doc(hidden)]
     fn receive(bytes: Bytes) -> Result<Self::Received, Malformed>;
 }
 
@@ -95,20 +61,10 @@ pub type Received<B> = <B as Body>::Received;
 #[diagnostic::do_not_recommend]
 impl<T: Payload> Body for T {
     type Received = View<T>;
-    const LAYOUT: [usize; 2] = [size_of::<Archived<T>>(), align_of::<Archived<T>>()];
 
     #[inline]
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
         self.__pack().map(Bytes::from)
-    }
-
-    #[cfg_attr(not(debug_assertions), inline(always))]
-    fn __pack(&self) -> Result<Packed, Box<dyn std::error::Error + Send + Sync>> {
-        width::check_exact(self)?;
-        match archive::pack(self) {
-            Ok(packed) => Ok(packed),
-            Err(error) => Err(archive::explain_payload(self, &error).into()),
-        }
     }
 
     #[inline]
@@ -120,15 +76,10 @@ impl<T: Payload> Body for T {
 #[diagnostic::do_not_recommend]
 impl<T: Payload> Body for View<T> {
     type Received = Self;
-    const LAYOUT: [usize; 2] = T::LAYOUT;
 
     #[inline]
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
         Ok(self.bytes().clone())
-    }
-
-    fn __may_be_charged(&self) -> bool {
-        !View::is_detached(self)
     }
 
     #[inline]
@@ -143,9 +94,6 @@ pub enum Never {}
 
 impl Body for Never {
     type Received = Self;
-    /// The layout of an empty type such as `()`. It differs from that of raw bytes.
-    const LAYOUT: [usize; 2] = [0, 1];
-    const IS_CHUNK: bool = false;
 
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
         match *self {}
@@ -165,9 +113,6 @@ pub struct Raw(pub Bytes);
 
 impl Body for Raw {
     type Received = Bytes;
-    /// No archived type has an alignment of 0, so this cannot match a typed body.
-    const LAYOUT: [usize; 2] = [0, 0];
-    const IS_VALIDATED: bool = false;
 
     fn encode(&self) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
         Ok(self.0.clone())
@@ -199,7 +144,6 @@ impl From<Vec<u8>> for Raw {
 )]
 pub trait Described: Body {
     /// The body's deep layout, or `None` if the body is untyped.
-    #[doc(hidden)]
     const DEEP: Option<TypeLayout> = Self::CODEC;
 }
 
@@ -216,14 +160,6 @@ impl<T: Payload + Archive<Archived: Layout>> Described for View<T> {
 impl Described for Raw {}
 
 impl Described for Never {}
-
-pub(super) mod sealed {
-    pub trait Sealed {}
-    impl<T: super::Payload> Sealed for T {}
-    impl<T: super::Payload> Sealed for super::View<T> {}
-    impl Sealed for super::Raw {}
-    impl Sealed for super::Never {}
-}
 
 /// A type that can be sent and read in place. Every rkyv type with the usual derives implements it.
 ///
@@ -446,7 +382,6 @@ pub trait Streaming: Method {
     const IS_SUBSCRIPTION: bool = false;
 
     /// The fingerprint sent with a streaming call: the method's, mixed with both chunk layouts.
-    #[doc(hidden)]
     const STREAM_FINGERPRINT: Fingerprint = {
         let unary = Self::FINGERPRINT.get();
         // The chunks that the caller sends belong to the request, the handler's to the reply.
@@ -456,7 +391,6 @@ pub trait Streaming: Method {
     };
 
     /// The directions in which the call carries chunks.
-    #[doc(hidden)]
     const SHAPE: Shape = Shape { streams_in: Self::In::IS_CHUNK, streams_out: Self::Out::IS_CHUNK };
 
     /// Returns the function that checks that each `usize` in a caller's chunk fits its archived

@@ -20,6 +20,7 @@ pub(crate) mod member_fault;
 pub(crate) mod method;
 pub(crate) mod mismatch;
 pub(crate) mod reply_errors;
+pub(crate) mod sealed;
 pub(crate) mod view;
 pub(crate) mod width;
 pub mod with;

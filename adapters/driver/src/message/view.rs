@@ -25,7 +25,8 @@ use crate::base::limits::DEPTH_MAX;
 use crate::message::body::EncodeError;
 use crate::message::cause;
 use crate::message::malformed::{Fault, Malformed};
-use crate::message::method::{Body, Payload};
+use crate::message::method::Payload;
+use crate::message::sealed::Sealed;
 use crate::message::width::Widths;
 
 /// The alignment at which a message is read: that of `u128`, the widest primitive in an archive.

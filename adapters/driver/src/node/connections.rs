@@ -1,8 +1,6 @@
 //! [`ConnectionStats`]: the traffic counters of a node's open connections.
 
-use chinwag_core::endpoint::Reach;
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::Destination;
 
 use crate::node::handle::Node;
 
@@ -40,21 +38,5 @@ impl Node {
             bytes_in: stats.bytes_in,
         });
         connections.collect()
-    }
-
-    /// Returns whether calls reach `member`. A connection that answers no pings counts as `Failed`.
-    /// A failed dial is repeated in the background, so that a later result is up to date.
-    #[doc(hidden)]
-    pub fn probe_reach(&self, member: NodeId) -> Reach {
-        let links = &self.shared().links;
-        let Some(addr) = self.members().get(member).map(|member| member.addr) else {
-            return Reach::Failed;
-        };
-        let to = Destination::new(addr, Some(member));
-        let reach = links.reach(self.now(), to);
-        if reach == Reach::Failed {
-            links.dial_if_due(self.now(), to);
-        }
-        if links.routes().is_silent(member) { Reach::Failed } else { reach }
     }
 }

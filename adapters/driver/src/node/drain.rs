@@ -9,7 +9,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
-use chinwag_core::drain::{Drain, OpenWork, Phase};
+use chinwag_core::__driver::drain::{Drain, OpenWork, Phase};
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::runtime::Alarm;

@@ -1,6 +1,5 @@
 //! Conversions of the driver's errors into [`Status`], so that a handler can use `?` on them.
 
-use chinwag_core::__into_status;
 use chinwag_core::rpc::{Code, Headers, Status};
 
 use crate::call::fan_out::FanOutError;
@@ -11,7 +10,18 @@ use crate::message::method::Method;
 use crate::node::{follower, leave, start_error};
 use crate::serve::{layout_file, service};
 
-__into_status!(
+/// Implements `From` for [`Status`] with [`Status::from_error`].
+macro_rules! into_status {
+    ($($error:ty),* $(,)?) => {$(
+        impl From<$error> for Status {
+            fn from(error: $error) -> Self {
+                Self::from_error(error)
+            }
+        }
+    )*};
+}
+
+into_status!(
     Malformed,
     follower::ConnectError,
     leave::LeaveError,
@@ -26,7 +36,7 @@ __into_status!(
 );
 
 #[cfg(feature = "secure")]
-__into_status!(
+into_status!(
     crate::secure::CertificateFault,
     crate::secure::SecretError,
     crate::node::security::RemoveKeyError,

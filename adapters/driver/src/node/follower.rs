@@ -5,10 +5,11 @@
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
 
-use chinwag_core::endpoint::{Reach, Table};
-use chinwag_core::excerpt;
-use chinwag_core::guest::sources::SilentMajority;
-use chinwag_core::guest::{View, is_isolated};
+use chinwag_core::__driver::endpoint::Reach;
+use chinwag_core::__driver::guest::sources::SilentMajority;
+use chinwag_core::__driver::guest::{View, is_isolated};
+use chinwag_core::__driver::{TableExt, excerpt};
+use chinwag_core::endpoint::Table;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;

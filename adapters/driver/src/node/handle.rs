@@ -90,12 +90,6 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the service that was added as the type `S`, while it is being served.
-    #[doc(hidden)]
-    pub fn service<S: Service>(&self) -> Option<Arc<S>> {
-        self.shared().registry.instance()
-    }
-
     /// Stops serving `S`, and returns whether it was being served. Calls that have begun still
     /// finish.
     ///

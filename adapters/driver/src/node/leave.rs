@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chinwag_core::drain::{Drain, Phase};
+use chinwag_core::__driver::drain::{Drain, Phase};
 
 use crate::base::debug_as_display;
 use crate::life::guards::{LeaveGuard, LeaveGuardError, Leaving, WorkGuard};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_core::guest::{LeaverView, is_isolated};
+use chinwag_core::__driver::guest::{LeaverView, is_isolated};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;

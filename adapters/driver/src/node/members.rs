@@ -19,14 +19,6 @@ impl Node {
         self.shared().view.members()
     }
 
-    /// Returns the node's `Config::pause_forgiven`, or zero if the node has ended.
-    #[doc(hidden)]
-    pub fn pause_forgiven(&self) -> Duration {
-        self.shared()
-            .membership(|membership| membership.config().pause_forgiven)
-            .unwrap_or_default()
-    }
-
     /// Subscribes to membership events from now on. The watch also has the member list that the
     /// events start from.
     pub fn watch(&self) -> Watch {

@@ -12,7 +12,6 @@ use crate::base::debug_as_display;
 use crate::base::runtime::Alarm;
 use crate::health::condition::{Condition, ConditionStatus};
 use crate::health::node_health::Health;
-use crate::health::part::Parts;
 use crate::life::task_guard::TaskGuard;
 use crate::node::handle::Node;
 
@@ -186,26 +185,5 @@ impl Node {
     pub fn check_need(&self, name: &str) -> Result<(), Status> {
         self.shared().conditions.mark_needed(name);
         self.shared().conditions.check(&[name])
-    }
-
-    /// Waits until [`Node::check_need`] passes for `name`. Only a change of a condition wakes the
-    /// future, not the passing of time. It does not keep the node alive.
-    #[doc(hidden)]
-    pub fn need_met(&self, name: String) -> impl Future<Output = ()> + Send + use<> {
-        let conditions = self.shared().conditions.clone();
-        async move {
-            let mut registration = conditions.waiters.registration();
-            poll_fn(|cx| {
-                registration.register(cx.waker());
-                if conditions.check(&[&name]).is_ok() { Poll::Ready(()) } else { Poll::Pending }
-            })
-            .await;
-        }
-    }
-
-    /// Returns the list through which extensions report to `chinwag status`.
-    #[doc(hidden)]
-    pub fn parts(&self) -> &Parts {
-        &self.shared().parts
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use chinwag_core::guest::sources::Rank;
+use chinwag_core::__driver::guest::sources::Rank;
 use chinwag_core::id::NodeId;
 use chinwag_core::rng::Rng;
 

@@ -12,8 +12,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_core::__driver::excerpt;
 use chinwag_core::address::Address;
-use chinwag_core::excerpt;
 use chinwag_core::id::NodeId;
 use chinwag_core::time::Instant;
 

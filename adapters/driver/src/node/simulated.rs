@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 
 use crate::base::observer;
 use crate::base::runtime::{Ambient, BoxFuture, Runtime};

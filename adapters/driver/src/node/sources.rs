@@ -9,10 +9,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::TableExt;
+use chinwag_core::__driver::drain::Phase;
+use chinwag_core::__driver::guest::sources::{Candidate, SilentMajority, alternatives};
+use chinwag_core::__driver::guest::{Malformed, View, is_isolated};
 use chinwag_core::endpoint::{NoConnection, Table};
-use chinwag_core::guest::sources::{Candidate, SilentMajority, alternatives};
-use chinwag_core::guest::{Malformed, View, is_isolated};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;

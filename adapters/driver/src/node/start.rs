@@ -4,8 +4,8 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use chinwag_core::__driver::guest::View;
 use chinwag_core::clock::SharedHlc;
-use chinwag_core::guest::View;
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{Certified, Local, Member, Membership, Planes};
 use chinwag_core::rng::mix;

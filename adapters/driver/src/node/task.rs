@@ -14,8 +14,9 @@ use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use chinwag_core::__driver::MembershipExt;
+use chinwag_core::__driver::drain::{Drain, Phase};
 use chinwag_core::address::Address;
-use chinwag_core::drain::{Drain, Phase};
 use chinwag_core::endpoint::{ConnectionId, Output, Report};
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Destination, Event};

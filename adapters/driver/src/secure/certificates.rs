@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 use chinwag_core::id::NodeId;
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -39,9 +39,9 @@ const INTERMEDIATES_MAX: usize = 4;
 /// The log warns 14 days before the certificate expires, or when a fifth of its life remains if
 /// that is later.
 ///
-/// The files are read by [`text::read`](crate::text::read), and have at most 16 MiB each. On Unix,
-/// the start fails if everybody can read the private key, or if its group can write it. A reload
-/// only warns of that.
+/// The files are read by [`read_text`](crate::extension::read_text), and have at most 16 MiB
+/// each. On Unix, the start fails if everybody can read the private key, or if its group can write
+/// it. A reload only warns of that.
 ///
 /// | not supported | instead |
 /// |---|---|

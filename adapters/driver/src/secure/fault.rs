@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 
 /// The reason why certificates cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use chinwag_core::__driver::excerpt;
 use chinwag_core::clock::Timestamp;
-use chinwag_core::excerpt;
 use chinwag_core::id::NodeId;
 use chinwag_core::seal::{KeyId, Seal};
 use ring::rand::{SecureRandom, SystemRandom};

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::rpc::{Code, Fingerprint, Shape, Status};
 
 use crate::base::runtime::BoxFuture;
@@ -25,6 +25,7 @@ use crate::message::malformed::Malformed;
 use crate::message::method::{
     Body, Method, Streaming, call_fingerprint, encode_checked, stream_fingerprint,
 };
+use crate::message::sealed::Sealed;
 use crate::message::width::Check;
 use crate::serve::context::{Caller, Context, InboundRequest};
 use crate::serve::pace::Pace;

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use bytes::Bytes;
-use chinwag_core::guest::{CHUNK_MEMBERS_MAX, changes, mark_isolated, whole};
+use chinwag_core::__driver::guest::{CHUNK_MEMBERS_MAX, changes, mark_isolated, whole};
 use chinwag_core::membership::{Event, Member, State};
 use chinwag_core::rpc::Status;
 
@@ -21,7 +21,7 @@ use crate::shared::Shared;
 pub(crate) struct Guests;
 
 /// The streaming method that sends a guest the member list, then its changes.
-/// [`chinwag_core::guest`] defines the chunks.
+/// [`chinwag_core::__driver::guest`] defines the chunks.
 pub(crate) struct Follow;
 
 impl Method for Follow {

@@ -14,11 +14,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chinwag_core::drain::link::is_call_back;
-use chinwag_core::drain::{LEAVING, Phase};
+use chinwag_core::__driver::drain::link::is_call_back;
+use chinwag_core::__driver::drain::{LEAVING, Phase};
+use chinwag_core::__driver::rpc::RefusedCalls;
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::rpc::config::COPY_LEN_MAX;
-use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Priority, RefusedCalls, Shape, Status};
+use chinwag_core::rpc::{Code, Event, InboundId, PeerHello, Priority, Shape, Status};
 use chinwag_core::time::Now;
 
 use super::one_way::arrivals::{Arrivals, Delivery};

@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 
 use bytes::Bytes;
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
+use chinwag_core::__driver::rpc::{Admission, HandlerQueue};
 use chinwag_core::id::NodeId;
-use chinwag_core::rpc::{Admission, CallId, Code, HandlerQueue, Priority, Status};
+use chinwag_core::rpc::{CallId, Code, Priority, Status};
 use chinwag_core::time::Instant;
 
 use crate::base::runtime::{Alarm, BoxFuture, Runtime};

@@ -145,7 +145,7 @@ impl<S: Service> Service for Arc<S> {
     }
 
     fn methods(methods: &mut Methods<Self>) {
-        methods.__include::<S>(|shared| shared);
+        include_methods::<Self, S>(methods, |shared| shared);
     }
 }
 
@@ -278,17 +278,15 @@ impl<S: Service> Methods<S> {
         self.declaration.add(const { Enrolment::of_stream::<S, M>() });
         self
     }
+}
 
-    /// Adds all methods of the service `T` that `inner` returns, under the name of `S`. So a
-    /// library can compile its handlers once, although the name comes from a type parameter.
-    #[doc(hidden)]
-    pub fn __include<T: Service>(&mut self, inner: fn(&S) -> &Arc<T>) -> &mut Self {
-        let inner: Inner = Arc::new(move |outer| {
-            inner(outer.downcast_ref().expect("`S` has declared the methods")).clone()
-        });
-        self.declaration.include(Declaration::add_methods_of::<T>, &inner);
-        self
-    }
+/// Adds all methods of the service `T` that `inner` returns to `methods`, under the name of `S`. So
+/// a library can compile its handlers once, although the name comes from a type parameter.
+pub fn include_methods<S: Service, T: Service>(methods: &mut Methods<S>, inner: fn(&S) -> &Arc<T>) {
+    let inner: Inner = Arc::new(move |outer| {
+        inner(outer.downcast_ref().expect("`S` has declared the methods")).clone()
+    });
+    methods.declaration.include(Declaration::add_methods_of::<T>, &inner);
 }
 
 impl<S> fmt::Debug for Methods<S> {

@@ -1,5 +1,6 @@
 //! Decides whether a node that has picked nobody is a quorum by itself.
 
+use chinwag_core::__driver::MembershipExt;
 use chinwag_core::membership::Membership;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
 

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, MutexGuard};
 
+use chinwag_core::__driver::TableExt;
 use chinwag_core::endpoint::{self, Access, Table};
 use chinwag_core::membership::{Certified, Event, Membership, Snapshot};
 use chinwag_core::seal::Seal;

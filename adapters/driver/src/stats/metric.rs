@@ -77,7 +77,7 @@ macro_rules! metrics {
        $id:ident: $kind:ident $name:literal $unit:ident = $source:expr;)*) => {
         impl Metric {
             $($(#[doc = $help])+
-            pub const $id: Self = {
+            pub(crate) const $id: Self = {
                 use Source::*;
                 Self {
                     name: $name,
@@ -89,6 +89,10 @@ macro_rules! metrics {
             };)*
 
             /// Every metric, in the order in which they are exported.
+            ///
+            /// | name | meaning |
+            /// |---|---|
+            $(#[doc = concat!("| `", $name, "` |", $($help),+, " |")])*
             pub const ALL: &[Self] = &[$(Self::$id),*];
         }
     };

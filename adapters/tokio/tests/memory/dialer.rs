@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_tokio::Runtime;
 use chinwag_tokio::protocol::clock::SharedHlc;
 use chinwag_tokio::protocol::id::{Epoch, NodeId};

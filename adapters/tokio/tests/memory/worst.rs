@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use chinwag_conformance::probe::PATIENCE;
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_tokio::Bytes;
 use chinwag_tokio::chinwag::Node;
 use chinwag_tokio::messages::{Method, Streaming};

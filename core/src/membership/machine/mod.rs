@@ -256,8 +256,7 @@ impl Membership {
 
     /// Returns the sender of the latest timestamp that was refused since the last call, for the
     /// driver's log (`docs/protocol.md` §3.5).
-    #[doc(hidden)]
-    pub fn take_refused_stamp(&mut self) -> Option<(NodeId, TooFarAhead)> {
+    pub(crate) fn take_refused_stamp(&mut self) -> Option<(NodeId, TooFarAhead)> {
         self.out.refused_stamp.take()
     }
 
@@ -322,8 +321,7 @@ impl Membership {
 
     /// Returns whether the node expects an answer from no member: it has not joined, or the others
     /// are known to have ended. Silence does not show that (`docs/protocol.md` §4.17.4).
-    #[doc(hidden)]
-    pub const fn is_alone(&self) -> bool {
+    pub(crate) const fn is_alone(&self) -> bool {
         self.contact.is_alone()
     }
 }

@@ -101,7 +101,7 @@ impl Membership {
     /// transport. Returns `None` if there is nothing to send.
     ///
     /// A datagram is at most `datagram_len_max` bytes long, and a stream payload at most
-    /// [`STREAM_LEN_MAX`].
+    /// 32,768.
     #[inline]
     pub fn poll_transmit(&mut self, now: Now, buf: &mut Vec<u8>) -> Option<Transmit> {
         // Most calls find nothing, and need no encoder.
@@ -159,7 +159,7 @@ impl Membership {
     }
 
     /// Returns a counter that rises whenever [`lifelines`](Self::lifelines) changes.
-    pub const fn lifelines_version(&self) -> u64 {
+    pub(crate) const fn lifelines_version(&self) -> u64 {
         self.crashes.version
     }
 

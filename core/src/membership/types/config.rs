@@ -12,7 +12,7 @@ use crate::wire::update::ACCUSERS_MAX;
 pub const MEMBERS_MAX: usize = 65_536;
 /// The upper limit of `Config::tombstones_max`, the number of dead and left members remembered. It
 /// covers a rolling restart of the largest cluster under new ids.
-pub const TOMBSTONES_MAX: usize = 16_384;
+pub(crate) const TOMBSTONES_MAX: usize = 16_384;
 /// The maximum number of queued events. A driver drains them after every input, and one input
 /// causes at most a few thousand (a whole table in one chunk).
 pub const EVENTS_MAX: usize = 16_384;
@@ -24,41 +24,41 @@ pub const OUTBOX_MAX: usize = 4_096;
 pub const RELAYS_MAX: usize = 256;
 /// The maximum number of direct pings in a probe before other members are asked (§4.3.1). At 20 %
 /// loss each way, all five go unanswered once in 165 probes.
-pub const PINGS_MAX: usize = 5;
+pub(crate) const PINGS_MAX: usize = 5;
 /// The number of members to which urgent news is pushed at once (§4.6.1). Three hops reach a
 /// cluster of 1,000.
-pub const PUSH_FANOUT: usize = 10;
+pub(crate) const PUSH_FANOUT: usize = 10;
 /// The delay before a push of urgent news is repeated, for members that lost a datagram (§4.6.1).
-pub const PUSH_AGAIN: Duration = Duration::from_millis(20);
+pub(crate) const PUSH_AGAIN: Duration = Duration::from_millis(20);
 /// The maximum number of claims set aside at once while their addresses are checked (§4.9.1).
 pub const CHECKS_MAX: usize = 128;
 /// The maximum number of unadvertised source addresses of members that are verified at once
 /// (§4.9.6). It is small because it bounds the pings that forged sources can cause per timeout.
 pub const ADDRESSES_ASKED_MAX: usize = 16;
 /// The maximum number of user messages buffered per source address while that address is verified.
-pub const MESSAGES_KEPT_MAX: usize = 16;
+pub(crate) const MESSAGES_KEPT_MAX: usize = 16;
 /// The maximum number of broadcasts buffered per source address while that address is verified:
 /// more than fit into one datagram.
-pub const BROADCASTS_KEPT_MAX: usize = 64;
+pub(crate) const BROADCASTS_KEPT_MAX: usize = 64;
 /// The number of datagram pings that an address check sends before the address counts as silent
 /// (§4.9.1). If 30 % of round trips fail, a live node misses all of them once in 123 times. A ping
 /// over a connection is sent too.
 pub const CHECK_TRIES: u32 = 4;
 /// How far ahead of the wall clock the epoch in a dead or left claim about an unknown run may be
 /// (§4.9.10). It exceeds any realistic clock skew.
-pub const EPOCH_AHEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
+pub(crate) const EPOCH_AHEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How many incarnations a claim from an unproven sender may be ahead of the record (§4.9.12). A
 /// node misses fewer refutations between two exchanges, and a forger needs 67 million datagrams to
 /// use up a run's incarnations.
-pub const INCARNATIONS_AHEAD_MAX: u32 = 64;
+pub(crate) const INCARNATIONS_AHEAD_MAX: u32 = 64;
 /// The maximum number of claims about third parties accepted in one payload from a non-member
 /// (§4.9.9). Each can cost pings to third parties, and a slot in the table.
-pub const HEARSAY_MAX: usize = 1;
+pub(crate) const HEARSAY_MAX: usize = 1;
 /// The minimum wait for an ack from an address that has refused a connection (§4.9.1). An ack that
 /// was in flight at the refusal arrives within this time.
-pub const REFUSAL_WAIT_MIN: Duration = Duration::from_millis(20);
+pub(crate) const REFUSAL_WAIT_MIN: Duration = Duration::from_millis(20);
 /// The minimum time between two reports of the same conflict (§4.9.2).
-pub const CONFLICT_QUIET: Duration = Duration::from_secs(600);
+pub(crate) const CONFLICT_QUIET: Duration = Duration::from_secs(600);
 /// The maximum number of this node's own queued broadcasts: 256 KiB at the longest payload.
 pub const BROADCASTS_MAX: usize = 256;
 /// The maximum number of other nodes' broadcasts queued for relaying: the full queues of 16
@@ -66,7 +66,7 @@ pub const BROADCASTS_MAX: usize = 256;
 pub const RELAYED_BROADCASTS_MAX: usize = 4_096;
 /// The number of recent broadcast numbers per origin that a receiver tracks to detect duplicates.
 /// It is four times an origin's queue, because an early broadcast may arrive after many later ones.
-pub const BROADCAST_WINDOW: u32 = 1_024;
+pub(crate) const BROADCAST_WINDOW: u32 = 1_024;
 /// The maximum length of a broadcast payload, in bytes. It must fit one datagram at the smallest
 /// allowed MTU.
 pub const BROADCAST_LEN_MAX: usize = 1_024;
@@ -81,16 +81,16 @@ pub const TRANSFERS_MAX: usize = 128;
 pub const EXCHANGES_MAX: usize = 12;
 /// The maximum number of seeds tried at once (§4.8.4). A few silent seeds then delay no join, and a
 /// joiner does not receive the table many times.
-pub const SEED_TRIES_MAX: usize = 8;
+pub(crate) const SEED_TRIES_MAX: usize = 8;
 /// The delay before the next seed is tried, unless the previous try fails sooner (§4.8.4). It is
 /// the delay of RFC 8305 for connection attempts.
-pub const SEED_TRY_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const SEED_TRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum length of a payload on a stream, in bytes: one gossip frame.
 pub const STREAM_LEN_MAX: usize = 32_768;
 /// The smallest and largest allowed `Config::datagram_len_max`, in bytes. The first is IPv6's
 /// minimum MTU less headers and encryption overhead (`docs/protocol.md` §2.6). The second is UDP's
 /// maximum.
-pub const DATAGRAM_LEN_RANGE: (usize, usize) = (1_204, 65_507);
+pub(crate) const DATAGRAM_LEN_RANGE: (usize, usize) = (1_204, 65_507);
 /// The maximum number of seed addresses in one round. Further ones follow once these have been
 /// tried.
 pub const SEEDS_MAX: usize = 256;
@@ -100,7 +100,7 @@ pub const FOREIGN_MAX: usize = 64;
 /// The length of the rumour queue from which changes learnt in a table transfer are no longer
 /// gossiped on. Gossip spreads a few changes quickly, but further transfers are cheaper for many
 /// (§4.7).
-pub const RELAYED_RUMORS_MAX: usize = 64;
+pub(crate) const RELAYED_RUMORS_MAX: usize = 64;
 
 /// The transports (planes) that carry membership messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,7 +202,7 @@ pub struct Config {
     pub join_retry_min: Duration,
     /// The longest wait before a node that is alone looks the seeds up again. Default 10 s.
     pub join_retry_max: Duration,
-    /// The number of seeds tried at once at the start of a round, 1 to [`SEED_TRIES_MAX`].
+    /// The number of seeds tried at once at the start of a round, 1 to 8.
     /// Default 3.
     pub join_fanout: usize,
     /// Time between pings of remembered dead members, drawn at random. They become rarer as a
@@ -213,7 +213,7 @@ pub struct Config {
     pub seed_interval: Duration,
     /// How long a dead or left member is remembered, at most. Default 24 h.
     pub tombstone_lifetime: Duration,
-    /// The maximum number of dead and left members remembered, 16 to [`TOMBSTONES_MAX`]. The lower
+    /// The maximum number of dead and left members remembered, 16 to 16,384. The lower
     /// bound keeps a death until it is gossiped. Default 4,096.
     pub tombstones_max: usize,
 

@@ -81,10 +81,9 @@ impl fmt::Display for Cause {
 pub struct Death {
     /// The reason why the member was declared dead.
     pub cause: Cause,
-    /// The members whose probes failed or whose connections were refused, at most
-    /// [`ACCUSERS_MAX`](crate::membership::ACCUSERS_MAX). For an eviction it is the evicting node,
-    /// and for a quarantine the member itself. Empty if another run replaced the member, or if the
-    /// node that reported the death did not know them.
+    /// The members whose probes failed or whose connections were refused, at most 8. For an
+    /// eviction it is the evicting node, and for a quarantine the member itself. Empty if another
+    /// run replaced the member, or if the node that reported the death did not know them.
     pub observers: Vec<NodeId>,
 }
 

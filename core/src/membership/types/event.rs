@@ -41,8 +41,8 @@ pub enum Event {
     /// more.
     Forgotten(NodeId),
     /// Two live nodes claim one id, and the one that was there first stays a member. Both nodes
-    /// report it, and so do the members that noticed. The same pair is reported at most once in
-    /// [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET).
+    /// report it, and so do the members that noticed. The same pair is reported at most once in 10
+    /// minutes.
     Conflict {
         /// The id that two nodes claim.
         id: NodeId,
@@ -69,8 +69,7 @@ pub enum Event {
     /// The link of this node has been good for long enough: it is a member again.
     Readmitted,
     /// A member could not reach this node at its advertised address when it joined. Members that
-    /// this node does not connect to will declare it dead. Emitted at most once in
-    /// [`CONFLICT_QUIET`](crate::membership::CONFLICT_QUIET).
+    /// this node does not connect to will declare it dead. Emitted at most once in 10 minutes.
     Unreached {
         /// The advertised address.
         addr: SocketAddr,

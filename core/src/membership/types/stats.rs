@@ -126,33 +126,28 @@ pub struct Sizes {
     /// Rumours about members queued for gossip: at most one per record.
     pub rumors: usize,
     /// Queued broadcasts: at most [`BROADCASTS_MAX`](crate::membership::BROADCASTS_MAX) of this
-    /// node, and [`RELAYED_BROADCASTS_MAX`](crate::membership::RELAYED_BROADCASTS_MAX) of others.
+    /// node, and 4,096 of others.
     pub broadcasts: usize,
     /// Origins whose broadcast numbers are tracked to detect duplicates: at most one per record.
     pub origins: usize,
-    /// Queued outgoing messages: at most [`OUTBOX_MAX`](crate::membership::OUTBOX_MAX).
+    /// Queued outgoing messages: at most 4,096.
     pub messages: usize,
-    /// Queued events: at most [`EVENTS_MAX`](crate::membership::EVENTS_MAX).
+    /// Queued events: at most 16,384.
     pub events: usize,
-    /// Probes relayed for others: at most [`RELAYS_MAX`](crate::membership::RELAYS_MAX).
+    /// Probes relayed for others: at most 256.
     pub relays: usize,
-    /// Claims set aside for an address check: at most
-    /// [`CHECKS_MAX`](crate::membership::CHECKS_MAX).
+    /// Claims set aside for an address check: at most 128.
     pub checks: usize,
-    /// Unadvertised source addresses of members that are being verified: at most
-    /// [`ADDRESSES_ASKED_MAX`](crate::membership::ADDRESSES_ASKED_MAX).
+    /// Unadvertised source addresses of members that are being verified: at most 16.
     pub addresses: usize,
     /// Members that are being checked for a crash: at most 64.
     pub refusals: usize,
-    /// Reported conflicts, remembered to suppress repeats: at most
-    /// [`CHECKS_MAX`](crate::membership::CHECKS_MAX).
+    /// Reported conflicts, remembered to suppress repeats: at most 128.
     pub conflicts: usize,
-    /// Open table exchanges that this node began: at most
-    /// [`EXCHANGES_MAX`](crate::membership::EXCHANGES_MAX).
+    /// Open table exchanges that this node began: at most 12.
     pub exchanges: usize,
-    /// Tables being sent: at most [`TRANSFERS_MAX`](crate::membership::TRANSFERS_MAX).
+    /// Tables being sent: at most 128.
     pub transfers: usize,
-    /// Foreign addresses and clusters that were reported: at most
-    /// [`FOREIGN_MAX`](crate::membership::FOREIGN_MAX).
+    /// Foreign addresses and clusters that were reported: at most 64.
     pub foreign: usize,
 }

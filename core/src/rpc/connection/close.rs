@@ -75,7 +75,7 @@ impl Connection {
 
     /// Starts a graceful close, and at once refuses all further calls, one-way messages and gossip
     /// from the peer (§5.9.6). Use it for a peer whose key or certificate is no longer accepted.
-    pub fn shut_out(&mut self, now: Now) {
+    pub(crate) fn shut_out(&mut self, now: Now) {
         self.away.is_shut_out = true;
         self.go_away(now);
         self.send_owed_go_away();
@@ -83,20 +83,20 @@ impl Connection {
 
     /// Calls [`shut_out`](Self::shut_out) with a reason. Calls that do not finish in time report
     /// that reason at both ends. Only the first reason counts.
-    pub fn shut_out_for(&mut self, now: Now, why: Distrust) {
+    pub(crate) fn shut_out_for(&mut self, now: Now, why: Distrust) {
         if self.away.distrust(why) {
             self.shut_out(now);
         }
     }
 
     /// Returns the reason for which the peer has shut this side out, if it has given one (§5.9.6).
-    pub fn shut_out_by_peer(&self) -> Option<Distrust> {
+    pub(crate) fn shut_out_by_peer(&self) -> Option<Distrust> {
         self.away.of_local
     }
 
     /// Returns whether the connection has [drained](CloseReason::Drained), but its byte stream is
     /// still open.
-    pub fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.away.closing.is_some()
     }
 

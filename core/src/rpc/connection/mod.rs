@@ -109,8 +109,6 @@ pub enum Side {
 /// - **The leave.** [`go_away`](Self::go_away), and drive the connection until it has closed.
 /// - **The close.** Keep the socket for as long as [`poll_closing`](Self::poll_closing) says.
 ///   Otherwise a reset can destroy the last answers.
-/// - **Options.** [`keep_unsent`](Self::keep_unsent), [`offer_channels`](Self::offer_channels) and
-///   [`hand_over_charges`](Self::hand_over_charges) each add a duty, which they describe.
 ///
 /// # The loop
 ///
@@ -432,7 +430,7 @@ impl Connection {
 
     /// Asks the peer for a sign of life. Does nothing while other frames are queued, so that pings
     /// do not pile up if the peer does not read.
-    pub fn ping(&mut self) {
+    pub(crate) fn ping(&mut self) {
         if self.peer().is_some() && self.frame_buffer.len() == 0 {
             self.frame_buffer.plain(FrameHeader::new(Kind::Ping, 0), &[]);
         }
@@ -511,7 +509,7 @@ impl Connection {
 
     /// Moves all pending events into `events`, oldest first. Does nothing unless `events` is empty.
     /// The two queues are swapped, so the allocation of `events` is reused.
-    pub fn take_events(&mut self, events: &mut VecDeque<Event>) {
+    pub(crate) fn take_events(&mut self, events: &mut VecDeque<Event>) {
         if events.is_empty() {
             core::mem::swap(&mut self.events, events);
         }
@@ -543,7 +541,7 @@ impl Connection {
     }
 
     /// Returns whether to write the queued bytes now, or to yield first for a larger batch.
-    pub fn flush(&self) -> Flush {
+    pub(crate) fn flush(&self) -> Flush {
         let open = self.calls.begun_count() + self.inbound.open_count();
         let ready = self.scheduler.ready_count();
         let len = self.frame_buffer.len();
@@ -582,7 +580,7 @@ impl Connection {
     }
 
     /// Returns whether this side dialled or accepted the connection.
-    pub fn side(&self) -> Side {
+    pub(crate) fn side(&self) -> Side {
         self.side
     }
 
@@ -598,9 +596,8 @@ impl Connection {
     }
 
     /// Takes one count of the requests that were refused without an event. This is optional.
-    #[doc(hidden)]
     #[inline]
-    pub fn take_refused(&mut self) -> Option<RefusedCalls> {
+    pub(crate) fn take_refused(&mut self) -> Option<RefusedCalls> {
         self.refusals.pop()
     }
 
@@ -616,22 +613,22 @@ impl Connection {
     }
 
     /// Returns the number of open outbound calls, including those that wait for capacity.
-    pub fn calls_open(&self) -> u32 {
+    pub(crate) fn calls_open(&self) -> u32 {
         self.calls.open_count()
     }
 
     /// Returns the call's id on the wire; `None` if it still waits for a slot, or has ended.
-    pub fn number_of(&self, call: CallId) -> Option<u32> {
+    pub(crate) fn number_of(&self, call: CallId) -> Option<u32> {
         self.calls.get(call)?.number()
     }
 
     /// Returns the number of the peer's calls that are not answered yet.
-    pub fn inbound_open(&self) -> u32 {
+    pub(crate) fn inbound_open(&self) -> u32 {
         self.inbound.open_count()
     }
 
     /// Returns the bytes queued for sending, including calls that wait for capacity.
-    pub fn queued_len(&self) -> usize {
+    pub(crate) fn queued_len(&self) -> usize {
         self.frame_buffer.len() + self.scheduler.len() + self.pending.len()
     }
 
@@ -646,24 +643,24 @@ impl Connection {
     /// [priority](crate::rpc::InboundId::priority) whose methods have large responses, so that they
     /// do not use up the node's overflow budget (`docs/protocol.md` §5.12.7).
     #[inline]
-    pub fn are_answers_behind(&self, priority: Priority) -> bool {
+    pub(crate) fn are_answers_behind(&self, priority: Priority) -> bool {
         self.scheduler.answers_len_of(priority) > self.config.answers_out_max
     }
 
     /// Returns whether any outbound call waits for capacity, or for the peer's hello.
-    pub fn has_waiting_calls(&self) -> bool {
+    pub(crate) fn has_waiting_calls(&self) -> bool {
         self.pending.has_calls()
     }
 
     /// Returns whether either side has begun a graceful close, so that new calls need another
     /// connection.
-    pub fn is_going_away(&self) -> bool {
+    pub(crate) fn is_going_away(&self) -> bool {
         self.away.since.is_some() || self.away.has_peer
     }
 
     /// Returns whether this side has begun a graceful close, and the peer's `GoAway` has not
     /// arrived. Requests from the peer may still be in flight (`docs/protocol.md` §5.9.2).
-    pub fn awaits_go_away(&self) -> bool {
+    pub(crate) fn awaits_go_away(&self) -> bool {
         self.away.since.is_some() && !self.away.has_peer && !self.is_closed()
     }
 

@@ -22,18 +22,18 @@ impl Connection {
     /// instead of failing them (`docs/protocol.md` §5.9.8). No event is emitted for them. The
     /// driver must check [`has_unsent`](Self::has_unsent) whenever it takes events, and then
     /// [move](Self::move_unsent) or [fail](Self::fail_unsent) the calls.
-    pub fn keep_unsent(&mut self) {
+    pub(crate) fn keep_unsent(&mut self) {
         self.unsent.is_enabled = true;
     }
 
     /// Returns whether any calls are set aside for the next connection.
-    pub fn has_unsent(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         !self.unsent.calls.is_empty()
     }
 
     /// Returns whether any call that was set aside may wait for a new dial. The others can only
     /// move to an established connection.
-    pub fn wants_dial(&self, now: Now) -> bool {
+    pub(crate) fn wants_dial(&self, now: Now) -> bool {
         self.unsent.calls.values().any(|call| call.may_dial(now.mono))
     }
 
@@ -43,7 +43,7 @@ impl Connection {
     ///
     /// # Errors
     /// `Closed` or `GoingAway`, if `next` takes no calls. Nothing has changed.
-    pub fn move_unsent(
+    pub(crate) fn move_unsent(
         &mut self,
         now: Now,
         next: &mut Self,
@@ -76,7 +76,7 @@ impl Connection {
     }
 
     /// Fails the calls that were set aside for the next connection, and returns the status of each.
-    pub fn fail_unsent(&mut self) -> Vec<(CallId, Status)> {
+    pub(crate) fn fail_unsent(&mut self) -> Vec<(CallId, Status)> {
         let end = |(id, UnsentCall { request, status, .. })| {
             request.discard(&mut self.frame_buffer.trash);
             (id, status)
@@ -86,7 +86,7 @@ impl Connection {
 
     /// Lets a waiting call survive failed dials until its deadline, or for `drain_timeout` if it
     /// has none. Calls moved from a broken connection do the same.
-    pub fn outlast_dials(&mut self, now: Now, call: CallId) {
+    pub(crate) fn outlast_dials(&mut self, now: Now, call: CallId) {
         let limit = now.mono + self.config.drain_timeout;
         if let Some(request) = self.waiting_or_unsent(call) {
             request.outlast_dials(limit);
@@ -94,7 +94,7 @@ impl Connection {
     }
 
     /// Makes the call fail as soon as a dial fails. Use it if the caller has other peers to try.
-    pub fn fail_with_dials(&mut self, call: CallId) {
+    pub(crate) fn fail_with_dials(&mut self, call: CallId) {
         if let Some(request) = self.waiting_or_unsent(call) {
             request.dials = Dials::Never;
         } else if let Some(Some(request)) = self.streams.repeat(call) {
@@ -104,13 +104,13 @@ impl Connection {
 
     /// Closes the connection because the driver rejects the peer that sent the hello. It ends as
     /// after [`handle_closed`](Self::handle_closed), and counts as a failed dial.
-    pub fn handle_wrong_peer(&mut self, _now: Now) {
+    pub(crate) fn handle_wrong_peer(&mut self, _now: Now) {
         self.unsent.was_established = false;
         self.close(CloseReason::Lost);
     }
 
     /// Returns whether the peer's hello was accepted, even if the connection has ended since.
-    pub fn was_established(&self) -> bool {
+    pub(crate) fn was_established(&self) -> bool {
         self.unsent.was_established
     }
 

@@ -34,7 +34,7 @@ impl Connection {
     /// After [`Event::Connected`](crate::rpc::Event::Connected) the driver must
     /// [name the record](Self::name_record) of the peer. This has no effect once a byte has been
     /// transmitted or received.
-    pub fn offer_channels(&mut self, nonce: u64) {
+    pub(crate) fn offer_channels(&mut self, nonce: u64) {
         if let Phase::Greeting { hello, .. } = &self.phase
             && self.frame_buffer.bytes_left() == 0
         {
@@ -48,12 +48,12 @@ impl Connection {
     }
 
     /// Returns whether both sides have offered channels. `false` before the peer's hello.
-    pub fn has_channels(&self) -> bool {
+    pub(crate) fn has_channels(&self) -> bool {
         self.reports.has_channels()
     }
 
     /// Returns whether any one-way message in either direction is unacknowledged.
-    pub fn has_one_ways(&self) -> bool {
+    pub(crate) fn has_one_ways(&self) -> bool {
         let is_unconfirmed =
             self.reports.owes() || self.reports.owed.is_busy() || self.channels.is_busy();
         is_unconfirmed && !self.is_closed()
@@ -63,13 +63,13 @@ impl Connection {
 
     /// Returns the key under which `Records` stores the peer's message numbers; `None` before its
     /// hello.
-    pub fn origin(&self) -> Option<Origin> {
+    pub(crate) fn origin(&self) -> Option<Origin> {
         self.reports.owed.origin
     }
 
     /// Sends the peer the `token` of the record that tracks its message numbers. The peer sends no
     /// numbered message before it has the token.
-    pub fn name_record(&mut self, token: Token) {
+    pub(crate) fn name_record(&mut self, token: Token) {
         if self.has_channels() && !self.away.has_peer {
             self.reports.owed.name_record(token);
         }
@@ -79,7 +79,7 @@ impl Connection {
     /// end of `labels`. If the connection [has channels](Self::has_channels), there is one entry
     /// per event, in the same order. A message without a label has to be [settled by
     /// count](Self::settle_one_ways). A message with a label may be a duplicate.
-    pub fn take_labels(&mut self, labels: &mut VecDeque<Option<Label>>) {
+    pub(crate) fn take_labels(&mut self, labels: &mut VecDeque<Option<Label>>) {
         labels.append(&mut self.reports.owed.labels);
     }
 
@@ -91,7 +91,7 @@ impl Connection {
     /// Queues a receipt that acknowledges the peer's messages to `mailbox`. Call it on every
     /// connection that has delivered a message of that channel, because each stays open until its
     /// messages are acknowledged.
-    pub fn send_receipt(&mut self, now: Now, mailbox: MailboxId, receipt: Receipt) {
+    pub(crate) fn send_receipt(&mut self, now: Now, mailbox: MailboxId, receipt: Receipt) {
         let owed = &mut self.reports.owed;
         // Send nothing to a peer that has gone away and awaits no receipt: it may be about to
         // close.
@@ -115,7 +115,7 @@ impl Connection {
     /// call: the peer's token or a receipt has arrived, or a blocked channel has capacity. Call it
     /// in each iteration of the driver's loop.
     #[inline]
-    pub fn poll_channels(&mut self, now: Now) -> bool {
+    pub(crate) fn poll_channels(&mut self, now: Now) -> bool {
         if self.channels.has_blocked() {
             let is_sending = self.sends_messages();
             self.channels.unblock(capacity!(self), is_sending);
@@ -128,19 +128,19 @@ impl Connection {
 
     /// Returns whether any channel waits for capacity on this connection, so that a write may
     /// unblock it.
-    pub fn has_blocked_channels(&self) -> bool {
+    pub(crate) fn has_blocked_channels(&self) -> bool {
         self.channels.has_blocked()
     }
 
     /// Returns whether a channel can send on this connection: the peer has sent its record's token
     /// or keeps no records, and neither side is going away.
-    pub fn takes_channels(&self) -> bool {
+    pub(crate) fn takes_channels(&self) -> bool {
         self.channels.record().is_some() && !self.is_going_away() && !self.is_closed()
     }
 
     /// Returns whether the connection is draining because a node leaves, but still sends the
     /// messages that channels have accepted. Its `GoAway` follows once they are settled (§5.9.1).
-    pub fn finishes_channels(&self) -> bool {
+    pub(crate) fn finishes_channels(&self) -> bool {
         let is_named = matches!(self.channels.record(), Some(Record::Named(_)));
         is_named && self.away.is_parting() && !self.is_closed()
     }
@@ -211,8 +211,11 @@ impl Connection {
     /// `Full` if there is no capacity now, and `GoingAway` unless the connection
     /// [takes channels](Self::takes_channels).
     #[cfg(any(test, feature = "fuzzing"))]
-    #[doc(hidden)]
-    pub fn try_one_way(&mut self, now: Now, request: Request<'_>) -> Result<(), RequestError> {
+    pub(crate) fn try_one_way(
+        &mut self,
+        now: Now,
+        request: Request<'_>,
+    ) -> Result<(), RequestError> {
         let mailbox = MailboxId::SHARED;
         let number = self.channels.end_of(mailbox);
         let request = Request { deadline: None, ..request };

@@ -6,13 +6,11 @@ use super::Connection;
 impl Connection {
     /// Makes all further messages carry the timestamp 0. Otherwise different orders of sending
     /// would never lead to equal states, and the search could not merge them.
-    #[doc(hidden)]
     pub fn stop_stamps(&mut self) {
         self.stamps.are_zero = true;
     }
 
     /// Returns the bytes reserved for the peer's requests, for streams, and for untaken answers.
-    #[doc(hidden)]
     pub fn reserved_len(&self) -> usize {
         let Self { budgets, streams, .. } = self;
         let for_streams =
@@ -23,7 +21,6 @@ impl Connection {
     /// Returns the state that can affect later behaviour, for comparing states. It leaves out the
     /// side, the limits, the counters, the clock, the heartbeat, the calls set aside and the size
     /// of writes.
-    #[doc(hidden)]
     pub fn state(&self) -> impl core::fmt::Debug {
         #[rustfmt::skip]
         let Self {

@@ -172,7 +172,7 @@ impl Connection {
     /// Marks a call that continues although no task awaits it. Such calls have no back-pressure, so
     /// the call ends as `Overloaded` if it has to wait while 16,384 detached calls, or 128 MiB of
     /// them, already do (`docs/protocol.md` §5.12.2).
-    pub fn detach(&mut self, now: Now, call: CallId) {
+    pub(crate) fn detach(&mut self, now: Now, call: CallId) {
         if let Some(waiting) = self.waiting_or_unsent(call) {
             waiting.is_detached = true;
             self.charge_waiting(now, call);
@@ -181,7 +181,7 @@ impl Connection {
 
     /// Ends a call that still waits for capacity as `Overloaded`, never sent, so that it can be
     /// retried elsewhere. Returns `false` if the call is not waiting.
-    pub fn withdraw(&mut self, now: Now, call: CallId) -> bool {
+    pub(crate) fn withdraw(&mut self, now: Now, call: CallId) -> bool {
         let is_waiting = self.calls.is_waiting(call);
         if is_waiting {
             self.end_call(
@@ -213,7 +213,7 @@ impl Connection {
     /// # Errors
     /// See [`RespondError`].
     #[inline(always)]
-    pub fn respond_with(
+    pub(crate) fn respond_with(
         &mut self,
         now: Now,
         id: InboundId,
@@ -436,7 +436,7 @@ impl Connection {
     ///
     /// The driver must then [take the charge](Self::take_charge) of each large request and one-way
     /// message, and should drop it when the handler has ended. Call this before the first read.
-    pub fn hand_over_charges(&mut self) {
+    pub(crate) fn hand_over_charges(&mut self) {
         self.budgets.handed_over.get_or_insert_default();
     }
 
@@ -445,7 +445,11 @@ impl Connection {
     /// out if the body has at most [`COPY_LEN_MAX`] bytes and there are no attachments.
     ///
     /// Returns `None` for a small message, and without [`Connection::hand_over_charges`].
-    pub fn take_charge(&mut self, body: &[u8], attachments: &[Bytes]) -> Option<RequestCharge> {
+    pub(crate) fn take_charge(
+        &mut self,
+        body: &[u8],
+        attachments: &[Bytes],
+    ) -> Option<RequestCharge> {
         if content_len(body.len(), attachments) <= COPY_LEN_MAX {
             return None;
         }
@@ -463,7 +467,7 @@ impl Connection {
     /// Returns whether [`Connection::take_trash`] would return anything. Unlike that method it
     /// writes no memory, so cores can share the cache line.
     #[inline]
-    pub fn has_trash(&self) -> bool {
+    pub(crate) fn has_trash(&self) -> bool {
         !self.frame_buffer.trash.is_empty()
     }
 }

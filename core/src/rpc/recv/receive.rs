@@ -579,7 +579,6 @@ impl Receiver {
     ///
     /// The arena and the pool are left out. They change the size of reads only for bodies above 64
     /// KiB, which the search does not use.
-    #[doc(hidden)]
     pub fn state(&self) -> impl fmt::Debug {
         #[rustfmt::skip]
         let Self {

@@ -1,6 +1,7 @@
 //! §5.1.
 
 use super::*;
+use crate::rpc::wire::hello::{MAGIC, archive_format};
 
 #[test]
 fn s5_1_1_both_greet_at_once_and_hold_the_rest_until_the_peer_has() {

@@ -8,11 +8,11 @@ use super::sizes::{LANES, LEVELS, MESSAGE_CHARGE, charge_of, padded};
 
 /// The multiple of bytes to which everything on a stream is padded, and the size of a frame header
 /// (§5.2). It is rkyv's largest alignment.
-pub const ALIGN: usize = 16;
+pub(crate) const ALIGN: usize = 16;
 
 /// The maximum bytes of a hello, without its 16-byte prefix. That is about eight times the usual
 /// size, so later versions can add fields, but still cheap to buffer for an unknown peer.
-pub const HELLO_LEN_MAX: usize = 1_024;
+pub(crate) const HELLO_LEN_MAX: usize = 1_024;
 
 /// The maximum bytes of a service or method name, and of the cluster name in a hello. Their length
 /// is encoded in one byte.
@@ -34,7 +34,7 @@ pub const COPY_LEN_MAX: usize = 8 * 1024;
 /// Bytes of receive buffers for large bodies that a connection keeps for reuse. That covers four
 /// bodies of 1 MiB, as many as are in use at once if bodies are handled promptly. The buffers are
 /// freed when only keepalives pass.
-pub const POOL_LEN_MAX: usize = 4 * 1024 * 1024;
+pub(crate) const POOL_LEN_MAX: usize = 4 * 1024 * 1024;
 
 /// The maximum number of attachments of one message. They are meant for a few blobs, and this keeps
 /// their table of lengths small.
@@ -52,12 +52,12 @@ pub(crate) const GOSSIP_OUT_LEN_MAX: usize = 2 * GOSSIP_LEN_MAX;
 
 /// The largest body, in bytes, that a receiver skips. A header that announces more ends the
 /// connection. Older versions must be able to skip unknown frames, but not endless ones.
-pub const SKIP_LEN_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const SKIP_LEN_MAX: usize = 256 * 1024 * 1024;
 
 /// The maximum unsent bytes of automatic replies (refusals and pongs). A peer within its limits
 /// causes at most one refusal per slot, which stays below this. A peer that exceeds it floods
 /// without reading, and is disconnected.
-pub const OWED_LEN_MAX: usize = 256 * SLOTS_MAX as usize;
+pub(crate) const OWED_LEN_MAX: usize = 256 * SLOTS_MAX as usize;
 
 /// The maximum number of concurrent calls in one direction of a connection. A call id has 14 bits
 /// for its slot (§5.4).
@@ -75,11 +75,11 @@ pub(crate) const PATIENT_AFTER: Duration = Duration::from_secs(10);
 pub(crate) const STREAM_RESERVE_DEFAULT: u32 = 64 * 1024 * 1024;
 
 /// The upper bound of `Config::message_len_max`, in bytes.
-pub const MESSAGE_LEN_CEILING: u32 = 128 * 1024 * 1024;
+pub(crate) const MESSAGE_LEN_CEILING: u32 = 128 * 1024 * 1024;
 
 /// The upper bound of `Config::headers_len_max`, in bytes. With it, an extension's length still
 /// fits 16 bits.
-pub const HEADERS_LEN_CEILING: u32 = 32 * 1024;
+pub(crate) const HEADERS_LEN_CEILING: u32 = 32 * 1024;
 
 /// The smallest configurable flow-control window of a stream or of responses, in bytes. It is
 /// larger than `COPY_LEN_MAX`.
@@ -92,7 +92,7 @@ const BUDGET_CEILING: u32 = 1024 * 1024 * 1024;
 /// Bytes of one-way messages that may be in flight: sent, but their handlers not yet started. Each
 /// counts its headers, its body up to 8 KiB, and 128 bytes. The window grows to at most four times
 /// this while a far receiver keeps up.
-pub const MAILBOX_WINDOW: usize = 1024 * 1024;
+pub(crate) const MAILBOX_WINDOW: usize = 1024 * 1024;
 
 /// Bytes of waiting calls made by handlers that one connection may hold before it uses the budget
 /// that all connections share. Detached calls (which no task awaits) have a separate limit of the
@@ -105,7 +105,7 @@ pub(crate) const DETACHED_CALLS_MAX: usize = 16_384;
 
 /// The multiple of `outbound_len_max` at which unsent small messages make this side refuse the
 /// peer's new requests.
-pub const ANSWERS_FACTOR: usize = 4;
+pub(crate) const ANSWERS_FACTOR: usize = 4;
 
 /// Limits and timers of a connection. Some limits are sent in the hello, and bind the peer.
 ///
@@ -230,8 +230,7 @@ pub struct Config {
     /// Silence after a ping that ends the connection. Default 10 s.
     pub keepalive_timeout: Duration,
 
-    /// The lowest protocol version offered, for tests of the negotiation. Default
-    /// [`STREAM_VERSION_MIN`](crate::rpc::STREAM_VERSION_MIN).
+    /// The lowest protocol version offered, for tests of the negotiation. Default 1.
     pub version_min: u8,
     /// The highest protocol version offered. Default
     /// [`STREAM_VERSION_MAX`](crate::rpc::STREAM_VERSION_MAX). [`Config::validate`] refuses a
@@ -362,7 +361,6 @@ impl Config {
 
     /// Returns this configuration with every value clamped to its range. Timers are at least 1 ms,
     /// so that a timer that fires always moves time forward.
-    #[doc(hidden)]
     #[must_use]
     pub fn clamped(&self) -> Self {
         let at_least = |timer: Duration| timer.max(Duration::from_millis(1));

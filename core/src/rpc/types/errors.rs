@@ -192,7 +192,6 @@ pub enum RequestError {
 
 impl RequestError {
     /// Returns the code with which the call fails.
-    #[doc(hidden)]
     pub const fn code(self) -> Code {
         match self {
             Self::Full | Self::TooManyMethods => Code::Overloaded,

@@ -4,8 +4,8 @@ use super::config::{ALIGN, CHUNK_LEN_DEFAULT};
 
 /// The lowest version of the stream protocol that this build supports. Peers use the highest
 /// version that both support (§5.1).
-pub const STREAM_VERSION_MIN: u8 = 1;
-/// The highest version of the stream protocol supported; see [`STREAM_VERSION_MIN`].
+pub(crate) const STREAM_VERSION_MIN: u8 = 1;
+/// The highest version of the stream protocol supported. The lowest is 1.
 pub const STREAM_VERSION_MAX: u8 = 1;
 
 /// The number of lanes per direction. Each lane carries the fragments of one message at a time.

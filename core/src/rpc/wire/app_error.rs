@@ -87,7 +87,6 @@ pub trait AppError:
     const LAYOUT: Option<TypeLayout> = None;
 
     /// Returns the hash of [`AppError::LAYOUT`]. `#[message]` overrides this to cache the result.
-    #[doc(hidden)]
     fn layout_hash() -> Option<LayoutHash> {
         Self::LAYOUT.map(TypeLayout::hash)
     }

@@ -192,7 +192,7 @@ fn seeds(list: &str) -> Result<String, &'static str> {
         seed.rsplit_once(':')
             .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
     };
-    if !chinwag::text::seeds(list).all(is_good) {
+    if !chinwag::cluster::split_seeds(list).all(is_good) {
         return Err("a seed is HOST:PORT");
     }
     Ok(list.to_owned())

@@ -154,7 +154,7 @@ fn in_line(fields: &Map<String, Value>, gap: &str) -> String {
         }
     }
     // Peers choose their metadata and their messages.
-    chinwag::text::printable(&text)
+    chinwag::extension::printable(&text)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use chinwag::__private::simulated::record_caught_panic;
+use chinwag::extension::record_caught_panic;
 use futures_lite::FutureExt as _;
 use futures_lite::future::or;
 

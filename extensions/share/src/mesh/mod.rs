@@ -25,6 +25,7 @@ use std::task::Poll;
 
 use chinwag::cluster::{NodeRuntime, WeakNode, WorkGuard};
 use chinwag::error::AddServiceError;
+use chinwag::extension::WorkGuardExt;
 use chinwag::monitoring::Counter;
 use chinwag::protocol::time::Instant;
 use chinwag::{Client, Node};
@@ -158,7 +159,7 @@ impl<P: Protocol> Mesh<P> {
 
     pub(crate) fn warn(&self, warning: &str) {
         let local = self.runtime.id();
-        let warning = chinwag::text::printable(warning);
+        let warning = chinwag::extension::printable(warning);
         tracing::warn!(target: "chinwag::share", %local, service = P::NAME, "{warning}");
     }
 }

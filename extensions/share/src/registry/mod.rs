@@ -14,8 +14,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::__private::Grace;
 use chinwag::cluster::Snapshot;
+use chinwag::extension::{ConditionExt, Grace};
 use chinwag::{Bytes, ClusterExtension, Node, NodeId};
 use futures_util::future::BoxFuture;
 
@@ -61,7 +61,7 @@ impl RegistryExtension {
             ("member_len_max", self.member_len_max == 0, "the registry accepts no entry"),
             ("timeout", self.timeout.is_zero(), "the registry's `ready` and `flush` cannot wait"),
         ];
-        for warning in chinwag::text::zero_warnings(&settings) {
+        for warning in chinwag::extension::zero_warnings(&settings) {
             tracing::warn!(target: "chinwag::share", local = %node.id(), "{warning}");
         }
     }

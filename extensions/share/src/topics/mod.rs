@@ -16,8 +16,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::__private::Grace;
 use chinwag::cluster::Snapshot;
+use chinwag::extension::{ConditionExt, Grace};
 use chinwag::messages::Described;
 use chinwag::server::Methods;
 use chinwag::{Bytes, ClusterExtension, Member, Node, body};
@@ -94,7 +94,7 @@ impl TopicsExtension {
             ("stall_timeout", self.stall_timeout.is_zero(), "slow members lose messages"),
             ("timeout", self.timeout.is_zero(), "`Topics::ready` cannot wait"),
         ];
-        for warning in chinwag::text::zero_warnings(&settings) {
+        for warning in chinwag::extension::zero_warnings(&settings) {
             tracing::warn!(target: "chinwag::share", local = %node.id(), "{warning}");
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::extension::{NodeExt, WorkGuardExt};
 use chinwag::{ClusterExtension, Node};
 use futures_util::future::BoxFuture;
 
@@ -173,7 +174,7 @@ impl StoreExtension {
             ("purge_interval", config.purge_interval.is_zero(), "purges never pause"),
             ("forget_after", config.absence_max().is_zero(), "absent replicas are forgotten"),
         ];
-        for warning in chinwag::text::zero_warnings(&settings) {
+        for warning in chinwag::extension::zero_warnings(&settings) {
             tracing::warn!(target: "chinwag::store", local = %node.id(), "{warning}");
         }
     }

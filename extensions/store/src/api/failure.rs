@@ -1,7 +1,6 @@
 //! Converts the store's errors into a `Status`, so that `?` works on them in a handler.
 
-use chinwag::__private::blame_part;
-use chinwag::protocol::__into_status;
+use chinwag::extension::blame_part;
 use chinwag::{Code, Status};
 
 use super::backup::{ExportError, ImportError};
@@ -10,7 +9,18 @@ use crate::replica::error::{ForgetError, LimitError, ReadError, RetireError, Too
 use crate::replica::{OpenError, condition};
 use crate::storage::any::StorageError;
 
-__into_status!(
+/// Implements `From` for [`Status`] with [`Status::from_error`].
+macro_rules! into_status {
+    ($($error:ty),* $(,)?) => {$(
+        impl From<$error> for Status {
+            fn from(error: $error) -> Self {
+                Self::from_error(error)
+            }
+        }
+    )*};
+}
+
+into_status!(
     ExportError,
     ForgetError,
     ImportError,
@@ -23,7 +33,7 @@ __into_status!(
 );
 
 #[cfg(feature = "redb")]
-__into_status!(crate::storage::redb::RedbError);
+into_status!(crate::storage::redb::RedbError);
 
 impl From<WriteError> for Status {
     fn from(error: WriteError) -> Self {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chinwag::NodeId;
-use chinwag::part::{Part, PartStatus};
+use chinwag::extension::{Part, PartStatus};
 
 use crate::replica::Replica;
 use crate::roster::census::Census;

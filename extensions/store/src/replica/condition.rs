@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::__private::Grace;
 use chinwag::Node;
+use chinwag::extension::{ConditionExt, Grace};
 
 use super::Replica;
 

@@ -135,7 +135,7 @@ where
     Box::pin(AssertUnwindSafe(work).catch_unwind().map(|done| match done {
         Ok(result) => result.map_err(StorageError::new),
         Err(panic) => {
-            chinwag::__private::simulated::record_caught_panic();
+            chinwag::extension::record_caught_panic();
             Err(StorageError::new(Panicked(words_of(&*panic))))
         }
     }))

@@ -29,8 +29,8 @@ use std::sync::Arc;
 
 use async_channel::{Receiver, Sender};
 use blocking::{Task, unblock};
-use chinwag::__private::simulated::check_real_files_allowed;
 use chinwag::Bytes;
+use chinwag::extension::check_real_files_allowed;
 use chinwag_journal::{Head, RealDisk};
 use tokio::sync::Semaphore;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chinwag::NodeId;
-use chinwag::protocol::endpoint::Reach;
+use chinwag::extension::Reach;
 use chinwag::protocol::time::Instant;
 
 /// The time for which connections must have failed. With the default timeout, a request outlasts a

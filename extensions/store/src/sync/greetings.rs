@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chinwag::extension::NodeExt;
 use chinwag::protocol::time::Instant;
 use chinwag::{Code, NodeId};
 use futures_util::StreamExt as _;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::protocol::endpoint::Reach;
+use chinwag::extension::{NodeExt, Reach};
 use chinwag::protocol::time::Instant;
 use chinwag::select::{Candidate, SelectError, Topology};
 use chinwag::{Code, Consistency, Node, NodeId, Status};

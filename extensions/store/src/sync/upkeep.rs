@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chinwag::extension::NodeExt;
 use chinwag::{NodeId, Timestamp};
 
 use super::peers;

@@ -2,9 +2,9 @@
 
 use std::{fmt, io};
 
-use chinwag::__private::CborEncoding;
 use chinwag::Bytes;
 use chinwag::codec::{CborCodec, CodecError};
+use chinwag::extension::CborEncoding;
 use chinwag::messages::Codec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use chinwag::protocol::excerpt;
+use chinwag::extension::excerpt;
 use chinwag_journal::Error;
 
 /// Why a [`RedbLog`](super::RedbLog) did not open, or has failed.

@@ -29,8 +29,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::__private::simulated::check_real_files_allowed;
 use chinwag::Bytes;
+use chinwag::extension::check_real_files_allowed;
 use chinwag_journal::{Head, RealDisk};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

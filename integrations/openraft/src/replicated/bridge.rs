@@ -312,7 +312,7 @@ pub(crate) fn stored(meta: &SnapshotMetaOf<AnyTypes>, data: Bytes) -> io::Result
 /// names the method.
 pub(crate) fn caught<T>(method: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
-        chinwag::__private::simulated::record_caught_panic();
+        chinwag::extension::record_caught_panic();
 
         // `panic!` carries a `String` if it formats its message, and otherwise a `&str`.
         let formatted = panic.downcast_ref::<String>().map(String::as_str);

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chinwag::NodeRuntime;
-use chinwag::protocol::queue::Ticket;
+use chinwag::extension::Ticket;
 use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 use tokio::sync::oneshot;

@@ -29,8 +29,8 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chinwag::__private::Grace;
 use chinwag::error::MetricError;
+use chinwag::extension::{ConditionExt, Grace, NodeExt};
 use chinwag::messages::Cbor;
 use chinwag::{Guest, Node, NodeId, Status};
 

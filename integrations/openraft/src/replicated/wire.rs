@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use chinwag::__private::IgnoredFields;
+use chinwag::extension::IgnoredFields;
 use chinwag::messages::{Cbor, Layouts, Method};
 use openraft::impls::leader_id_adv::LeaderId;
 use serde::{Deserialize, Serialize};

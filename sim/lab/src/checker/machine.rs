@@ -1,7 +1,8 @@
 //! Oracles for the contract between a membership state machine and its driver: deadlines, polling,
 //! payload lengths and rates.
 
-use chinwag_core::membership::{Plane, STREAM_LEN_MAX, Stats};
+use chinwag_core::__driver::membership::STREAM_LEN_MAX;
+use chinwag_core::membership::{Plane, Stats};
 use chinwag_core::time::Instant;
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::checker::{Check, Oracle, ensure};

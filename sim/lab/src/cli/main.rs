@@ -292,7 +292,8 @@ fn presets() -> impl TypedValueParser<Value = String> {
 
 /// Reads the text of a plan or tape file. Fails if the file is empty or larger than 128 MiB.
 fn read(path: &Path) -> Result<String, String> {
-    let text = chinwag::text::read(path, 128 << 20).map_err(|error| file_error(path, &error))?;
+    let text =
+        chinwag::extension::read_text(path, 128 << 20).map_err(|error| file_error(path, &error))?;
     if text.trim().is_empty() {
         return Err(format!("{}: the file is empty", path.display()));
     }

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
+use chinwag_core::__driver::wire::datagram::STAMP_AT;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{Plane, Transmit};
-use chinwag_core::wire::datagram::STAMP_AT;
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use chinwag_core::__driver::wire::datagram::STAMP_AT;
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::Epoch;
 use chinwag_core::membership::{Event, Membership, Plane, Stats, StreamPeer};
 use chinwag_core::time::{Instant, Now, WallTime, nanos};
-use chinwag_core::wire::datagram::STAMP_AT;
 use chinwag_sim::__internals::base::choices::{Odds, Site};
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::trace::digest;

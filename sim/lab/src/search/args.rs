@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::span::span;
 use chinwag_sim::__internals::base::time::SimTime;

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chinwag_core::rpc::{Code, MAGIC};
-use chinwag_core::wire::Reader;
+use chinwag_core::__driver::rpc::MAGIC;
+use chinwag_core::__driver::wire::Reader;
+use chinwag_core::rpc::Code;
 use serde::Serialize;
 
 use crate::base::host::HostId;

@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 
+use chinwag_core::__driver::wire::Reader;
+use chinwag_core::__driver::wire::datagram::HEADER_LEN;
 use chinwag_core::membership::{Member, State};
-use chinwag_core::wire::Reader;
-use chinwag_core::wire::datagram::HEADER_LEN;
 use serde::{Serialize, Serializer};
 
 use super::frames::{Frame, words};

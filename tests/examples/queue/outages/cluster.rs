@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use chinwag::extension::NodeExt;
 use chinwag::{Balanced, Client, Guest, Node};
 use chinwag_openraft::RedbLog;
 use chinwag_sim::{Handles, World, millis, secs};

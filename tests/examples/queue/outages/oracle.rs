@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chinwag::Consistency;
+use chinwag::extension::NodeExt;
 use chinwag_share::Item;
 use chinwag_sim::secs;
 use futures_lite::future::or;

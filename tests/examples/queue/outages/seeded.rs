@@ -3,7 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use chinwag_admin::{Administration, SetVoters};
+use chinwag_admin::Administration;
+use chinwag_admin::wire::SetVoters;
 use chinwag_sim::{World, secs};
 use chinwag_tests::cases::{check_cases, in_turn};
 use chinwag_tests::seeds;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use chinwag_tokio::chinwag::text;
+use chinwag_tokio::extension::read_text;
 use chinwag_tokio::security::Certificates;
 use tempfile::NamedTempFile;
 
@@ -51,7 +51,7 @@ fn is_stream(path: &Path) -> bool {
 
 fn copy_of(stream: &Path) -> Result<NamedTempFile, Failure> {
     let failure = |error| Failure::of_file(stream, &error);
-    let pem = text::read(stream, FILE_LEN_MAX).map_err(failure)?;
+    let pem = read_text(stream, FILE_LEN_MAX).map_err(failure)?;
     if pem.contains("PRIVATE KEY-----") {
         return Err(Failure::Usage(
             "the pipe of `--cert` has a private key: give that with `--key`",

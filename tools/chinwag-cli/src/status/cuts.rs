@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chinwag_admin::CheckLinks;
+use chinwag_admin::wire::CheckLinks;
 use chinwag_tokio::NodeId;
 
 use super::part::{Ids, Part};

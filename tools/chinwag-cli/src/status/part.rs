@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use chinwag_admin::{ConditionReport, PartReport};
+use chinwag_admin::wire::{ConditionReport, PartReport};
 
 use super::cuts::Cuts;
 

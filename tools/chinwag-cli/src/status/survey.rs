@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chinwag_admin::{GetStatus, NodeStatus};
+use chinwag_admin::wire::{GetStatus, NodeStatus};
 use chinwag_tokio::Status;
 
 use super::cuts::Cuts;

@@ -4,7 +4,7 @@ mod refusals;
 mod silence;
 mod stalls;
 
-use chinwag_admin::{ConditionReport, NodeStatus, PartReport};
+use chinwag_admin::wire::{ConditionReport, NodeStatus, PartReport};
 use chinwag_tokio::{Code, Status};
 
 use super::cuts::Cuts;

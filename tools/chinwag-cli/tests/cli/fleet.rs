@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use chinwag_admin::{Administration, Describe, Description, GoneMember, Keys, ListGone, ListKeys};
+use chinwag_admin::wire::{Description, GoneMember, Keys, ListGone, ListKeys};
+use chinwag_admin::{Administration, Describe};
 use chinwag_tokio::cluster::Cause;
 use chinwag_tokio::server::{Handler, Methods};
 use chinwag_tokio::{Context, NodeId, Secret, Service, Status, View};

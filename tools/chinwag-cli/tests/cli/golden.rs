@@ -1,6 +1,6 @@
 //! `chinwag status` against the answers and the JSON of releases (`tests/golden/README.md`).
 
-use chinwag_admin::{GetStatus, NodeStatus};
+use chinwag_admin::wire::{GetStatus, NodeStatus};
 use chinwag_tokio::server::{Handler, Methods};
 use chinwag_tokio::{Bytes, Context, Service, Status, View, body};
 use serde_json::Value;

@@ -7,6 +7,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chinwag_core::__driver::TopologyExt;
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::Priority;
 use chinwag_core::select::Topology;

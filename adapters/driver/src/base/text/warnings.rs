@@ -1,11 +1,10 @@
 //! Warnings about settings that are valid, but probably mistyped.
 
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 
 use super::{QUOTES, seeds, trim};
 
 /// Returns a warning if a cluster's name has characters that a shell or a file has probably added.
-#[doc(hidden)]
 pub fn cluster_warning(name: &str) -> Option<String> {
     let quoted = excerpt(name);
     if name.contains(char::REPLACEMENT_CHARACTER) {
@@ -25,7 +24,6 @@ pub fn cluster_warning(name: &str) -> Option<String> {
 
 /// Returns a warning for each seed in `list` that has a character which no host name has, such as
 /// a stray quote. That is no error, because a node can still join through its other seeds.
-#[doc(hidden)]
 pub fn seed_warnings(list: &str) -> impl Iterator<Item = String> {
     seeds(list).filter_map(|seed| {
         let (host, _port) = seed.rsplit_once(':')?;
@@ -41,7 +39,6 @@ pub fn seed_warnings(list: &str) -> impl Iterator<Item = String> {
 
 /// Returns a warning for each setting that is zero. An entry has the setting's name, whether it is
 /// zero, and the effect of a zero.
-#[doc(hidden)]
 pub fn zero_warnings(settings: &[(&str, bool, &str)]) -> Vec<String> {
     let mut warnings = Vec::new();
     for &(name, is_zero, effect) in settings {

@@ -21,8 +21,8 @@
 use std::mem::replace;
 use std::time::Duration;
 
-use chinwag_core::drain::LEAVING;
-use chinwag_core::endpoint::Reach;
+use chinwag_core::__driver::drain::LEAVING;
+use chinwag_core::__driver::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::rng::Rng;
 use chinwag_core::rpc::{Code, Status};

@@ -8,10 +8,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use chinwag_core::endpoint::Reach;
+use chinwag_core::__driver::endpoint::Reach;
+use chinwag_core::__driver::select::InTurn;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Priority, Status};
-use chinwag_core::select::{InTurn, NodeSelector, Topology};
+use chinwag_core::select::{NodeSelector, Topology};
 use chinwag_core::time::{Instant, Now};
 
 use super::Balanced;

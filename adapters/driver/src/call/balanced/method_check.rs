@@ -11,7 +11,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Headers, MethodName, Status};
 use chinwag_core::time::Instant;

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::rpc::Status;
 use chinwag_core::select::{NodeSelector, Rendezvous};
 use chinwag_core::time::Instant;

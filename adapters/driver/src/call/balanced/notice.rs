@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::endpoint::ConnectionId;
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Body, MethodName, Request};

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use chinwag_core::drain::Phase;
-use chinwag_core::endpoint::Reach;
+use chinwag_core::__driver::drain::Phase;
+use chinwag_core::__driver::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::Destination;
 use chinwag_core::rng::Rng;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_core::endpoint::Reach;
+use chinwag_core::__driver::endpoint::Reach;
 use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::time::{Instant, Now};

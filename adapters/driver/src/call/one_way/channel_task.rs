@@ -10,9 +10,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
+use chinwag_core::__driver::rpc::channel::{
+    Carrier, Channel, DIAL_PAUSE, Intake, Message, Receipt,
+};
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::channel::{Carrier, Channel, DIAL_PAUSE, Intake, Message, Receipt};
 use chinwag_core::rpc::{Code, Loss, Priority, Status};
 use chinwag_core::time::{Instant, Now};
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use chinwag_core::__driver::rpc::channel::{Channel, Message, Ticket};
 use chinwag_core::id::Epoch;
-use chinwag_core::rpc::channel::{Channel, MailboxId, Message, Ticket};
-use chinwag_core::rpc::{Code, MethodName, RequestError, Shape, Status};
+use chinwag_core::rpc::{Code, MailboxId, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::Now;
 
 use super::channel_task::ChannelTask;

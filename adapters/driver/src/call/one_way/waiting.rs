@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chinwag_core::rpc::channel::{Carrier, Channel, Group, Message, Standing, Ticket};
+use chinwag_core::__driver::rpc::channel::{Carrier, Channel, Group, Message, Standing, Ticket};
 use chinwag_core::rpc::{Code, RequestError, Status};
 use chinwag_core::time::{Instant, Now};
 

@@ -9,7 +9,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::id::NodeId;
 use chinwag_core::membership::{GoneMember, Snapshot, State};
 use chinwag_core::rpc::{Code, Status};

@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
 use arc_swap::ArcSwap;
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::channel::{Channel, Label, Origin, Receipt, Token};
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::Loss;
-use chinwag_core::rpc::channel::{Channel, Label, MailboxId, Origin, Receipt, Token};
+use chinwag_core::rpc::{Loss, MailboxId};
 use chinwag_core::time::{Instant, Now};
 
 use super::shared_channel::{Address, SharedChannel};

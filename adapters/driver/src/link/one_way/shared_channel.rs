@@ -10,9 +10,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::Flush;
+use chinwag_core::__driver::rpc::channel::{Carrier, Channel};
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::channel::{Carrier, Channel, Lost, MailboxId};
-use chinwag_core::rpc::{Flush, Loss, Trash};
+use chinwag_core::rpc::{Loss, Lost, MailboxId, Trash};
 use chinwag_core::time::{Instant, Now};
 
 use crate::base::sync::{TaskWaker, WaitList, lock};

@@ -6,6 +6,8 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard};
 
+use chinwag_core::__driver::ConnectionExt;
+
 use super::State;
 use super::calls::Calls;
 use crate::base::sync::lock;

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
-use chinwag_core::endpoint::Silence;
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::endpoint::Silence;
 use chinwag_core::membership::Destination;
 use chinwag_core::rpc::{
     CallId, CloseReason, Code, Connection, Event, Held, InboundId, RequestError, RespondError,

@@ -1,5 +1,6 @@
 //! Detects the changes of a link that concern its shared channels, the senders of one-way messages.
 
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::time::Now;
 
 use super::State;

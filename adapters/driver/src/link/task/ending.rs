@@ -4,6 +4,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::task::Waker;
 
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::endpoint::Report;
 use chinwag_core::rpc::{CloseReason, Event};
 use chinwag_core::time::Now;

@@ -3,7 +3,8 @@
 use std::mem::take;
 use std::task::{Context, Waker};
 
-use chinwag_core::drain::Phase;
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::endpoint::Report;
 use chinwag_core::rpc::{Event, PeerHello};
 use chinwag_core::time::Now;

@@ -25,8 +25,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use chinwag_core::__driver::drain::Phase;
 use chinwag_core::address::Address;
-use chinwag_core::drain::Phase;
 use chinwag_core::rpc::{CloseReason, Event, Receiver, Transmit};
 use chinwag_core::time::Instant;
 

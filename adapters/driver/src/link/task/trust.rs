@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::rpc::Distrust;
 use chinwag_core::time::{Instant, Now};
 

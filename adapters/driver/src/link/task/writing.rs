@@ -4,7 +4,9 @@
 use std::io::IoSlice;
 use std::task::{Context, Poll};
 
-use chinwag_core::rpc::{Flush, SLICES_MAX, Transmit};
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::Flush;
+use chinwag_core::rpc::{SLICES_MAX, Transmit};
 use chinwag_core::time::Now;
 
 use super::{FlushTurn, Io, LinkTask, SendHalf};

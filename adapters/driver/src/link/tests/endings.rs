@@ -2,7 +2,7 @@
 
 use chinwag_core::endpoint::Report;
 
-use chinwag_core::endpoint::{EARLY_ENDS_FREE, WORKED_AFTER};
+use chinwag_core::__driver::endpoint::{EARLY_ENDS_FREE, WORKED_AFTER};
 
 use super::*;
 use crate::base::limits::{BACKOFF_MAX, IDLE_MAX};

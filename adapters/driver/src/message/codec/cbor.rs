@@ -19,7 +19,7 @@ use bytes::Bytes;
 use cbor4ii::core::dec::{self, Read as _, Reference};
 use cbor4ii::core::error::Never;
 use cbor4ii::serde::DecodeError;
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,7 +1,7 @@
 //! [`Json`]: serde types as JSON.
 
 use bytes::Bytes;
-use chinwag_core::excerpt;
+use chinwag_core::__driver::excerpt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -12,8 +12,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use chinwag_core::rpc::Code;
-use chinwag_core::rpc::channel::{Arrival, Label, MailboxId, Origin, Receipt};
+use chinwag_core::__driver::rpc::channel::{Arrival, Label, Origin, Receipt};
+use chinwag_core::rpc::{Code, MailboxId};
 use chinwag_core::time::Now;
 
 use super::mailbox::{Confirm, Mailbox, Outcome};

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use bytes::Bytes;
-use chinwag_core::rpc::Code;
-use chinwag_core::rpc::channel::{Intake, MailboxId, Origin, Receipt, Records, Token};
+use chinwag_core::__driver::rpc::channel::{Intake, Origin, Receipt, Records, Token};
 use chinwag_core::rpc::config::COPY_LEN_MAX;
+use chinwag_core::rpc::{Code, MailboxId};
 use chinwag_core::time::Now;
 use rkyv::util::AlignedVec;
 

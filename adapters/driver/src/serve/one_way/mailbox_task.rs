@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, Weak};
 
+use chinwag_core::__driver::rpc::channel::Receipt;
 use chinwag_core::rpc::Code;
-use chinwag_core::rpc::channel::Receipt;
 use chinwag_core::time::{Instant, Now};
 
 use super::mailbox::{Confirm, Mailbox, Queued};

@@ -9,7 +9,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chinwag_core::rpc::{Admission, Code, MethodName, Priority, Shape, Status};
+use chinwag_core::__driver::rpc::Admission;
+use chinwag_core::rpc::{Code, MethodName, Priority, Shape, Status};
 use chinwag_core::time::Instant;
 
 use super::handlers::{Handlers, Names, Permit};

@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use async_channel::Receiver;
 use chinwag::cluster::WeakNode;
+use chinwag::extension::ConditionExt;
 use chinwag::monitoring::Condition;
 use chinwag::runtime::BoxFuture;
 use chinwag::{Bytes, Node, NodeId, NodeRuntime};
@@ -234,7 +235,7 @@ impl Disk {
         let is_first_in_a_row = !self.has_failed.swap(true, Ordering::Relaxed);
         if is_first_in_a_row {
             let local = self.me;
-            let error = chinwag::text::printable(&error.to_string());
+            let error = chinwag::extension::printable(&error.to_string());
             tracing::warn!(target: "chinwag::store", %local, "{error}");
         }
     }

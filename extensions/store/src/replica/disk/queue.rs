@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use chinwag::NodeRuntime;
-use chinwag::protocol::queue::Ticket;
+use chinwag::extension::Ticket;
 use chinwag::protocol::time::Instant;
 use tokio::sync::oneshot;
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chinwag::protocol::queue::{Queue, Ticket};
+use chinwag::extension::{Queue, Ticket};
 use chinwag::protocol::time::Instant;
 
 use super::backlog::{Backlog, Demand, Load, Start, step_time_max};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::part::{Backup, Command, Part, PartStatus};
+use chinwag::extension::{Backup, Command, Part, PartStatus};
 use chinwag::{Code, Status};
 use openraft::async_runtime::WatchReceiver;
 

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use chinwag::__private::IgnoredFields;
 use chinwag::codec::{CborCodec, CodecError};
+use chinwag::extension::IgnoredFields;
 use chinwag::messages::{Cbor, Codec, Method};
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Code, Status};

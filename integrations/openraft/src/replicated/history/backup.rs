@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::extension::{Backup, NodeExt};
 use chinwag::node_runtime::JoinError;
-use chinwag::part::Backup;
 use chinwag::{Bytes, NodeRuntime};
 use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;

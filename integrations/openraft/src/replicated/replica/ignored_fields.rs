@@ -4,8 +4,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use chinwag::__private::IgnoredFields;
-use chinwag::protocol::excerpt;
+use chinwag::extension::{IgnoredFields, excerpt};
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Code, Context, Status};
 use openraft::raft::AppendEntriesRequest;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use chinwag::Code;
 use chinwag::cluster::WeakNode;
+use chinwag::extension::ConditionExt;
 use chinwag::monitoring::Condition;
 use futures_lite::future::or;
 use futures_util::future::join_all;
@@ -125,7 +126,7 @@ impl Life {
         let Err(end) = or(stop, self.serve(state, config, series)).await;
 
         if !matches!(end, ReplicaError::Stopped) {
-            let end = chinwag::text::printable(&end.to_string());
+            let end = chinwag::extension::printable(&end.to_string());
             tracing::error!(target: TARGET, group, shard, "{end}");
             self.replica.shared.metrics.failures.add(1);
         }

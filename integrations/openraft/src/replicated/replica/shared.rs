@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use chinwag::__private::IgnoredFields;
+use chinwag::extension::IgnoredFields;
 use chinwag::messages::Cbor;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};

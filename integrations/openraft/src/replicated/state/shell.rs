@@ -13,8 +13,8 @@ pub(crate) mod services;
 use std::io;
 use std::sync::Arc;
 
-use chinwag::__private::IgnoredFields;
 use chinwag::codec::{CborCodec, CodecError};
+use chinwag::extension::IgnoredFields;
 use chinwag::messages::Codec;
 use chinwag::{Bytes, Node};
 use openraft::raft::AppendEntriesRequest;

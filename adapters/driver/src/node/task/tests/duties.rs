@@ -2,7 +2,7 @@
 
 use std::task::{Context, Waker};
 
-use chinwag_core::drain::Drain;
+use chinwag_core::__driver::drain::Drain;
 use chinwag_core::membership::TimeoutReason;
 
 use super::*;

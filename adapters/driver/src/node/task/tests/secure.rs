@@ -1,5 +1,6 @@
 //! A node with a secret.
 
+use chinwag_core::__driver::{ConnectionExt, TableExt};
 use chinwag_core::membership::Certified;
 use chinwag_core::seal::KEY_ID_KEY;
 

@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use chinwag::protocol::queue::{Queue, Ticket};
+use chinwag::extension::{Queue, Ticket};
 use chinwag::protocol::time::Instant;
 
 use super::window::{Completion, Sample, Window};

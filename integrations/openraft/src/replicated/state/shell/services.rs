@@ -3,8 +3,8 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use chinwag::__private::IgnoredFields;
 use chinwag::error::AddServiceError;
+use chinwag::extension::{IgnoredFields, NodeExt, include_methods, received_bytes};
 use chinwag::messages::Cbor;
 use chinwag::server::{Handler, Methods};
 use chinwag::{Context, Node, Service, Status};
@@ -55,7 +55,8 @@ impl<S: StateMachine, R: Replicas> Service for Named<S, R> {
     };
 
     fn methods(methods: &mut Methods<Self>) {
-        methods.add::<Write<S>>().add::<Read<S>>().__include(|named| &named.0);
+        methods.add::<Write<S>>().add::<Read<S>>();
+        include_methods(methods, |named| &named.0);
     }
 }
 
@@ -94,7 +95,7 @@ fn receive<T>(cx: &Context, body: Cbor<T>) -> Result<AnyValue, Outcome<AnyValue>
 where
     T: Serialize + DeserializeOwned + Send + 'static,
 {
-    let ignored = IgnoredFields::find::<T>(body.__received(), &body);
+    let ignored = IgnoredFields::find::<T>(received_bytes(&body), &body);
     match ignored.and_then(|ignored| refuse_request(cx, ignored)) {
         Some(refusal) => Err(refusal),
         None => Ok(AnyValue::new(owned(body))),

@@ -4,10 +4,11 @@
 
 use std::collections::VecDeque;
 
-use chinwag_core::rpc::channel::{
-    Arrival, Carrier, Channel, Group, Intake, Label, MailboxId, Message, Records, Standing, Ticket,
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::channel::{
+    Arrival, Carrier, Channel, Group, Intake, Label, Message, Records, Standing, Ticket,
 };
-use chinwag_core::rpc::{Config, Connection, Fingerprint, Headers, MethodName};
+use chinwag_core::rpc::{Config, Connection, Fingerprint, Headers, MailboxId, MethodName};
 use chinwag_core::time::{Instant, Now};
 
 const MAILBOX: MailboxId = MailboxId::SHARED;

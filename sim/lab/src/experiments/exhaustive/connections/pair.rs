@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag::Bytes;
+use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::__driver::rpc::Flush;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{
-    Body, CallId, Connection, Event, Fingerprint, Flush, Headers, Held, Hello, InboundId, Receiver,
+    Body, CallId, Connection, Event, Fingerprint, Headers, Held, Hello, InboundId, Receiver,
     Request, Shape, Sharing, Side, StreamError, StreamRef, Transmit,
 };
 use chinwag_core::time::{Instant, Now};
