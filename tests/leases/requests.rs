@@ -112,7 +112,7 @@ fn the_headers_and_the_parent_span_of_the_client_reach_the_holder() {
     check(0..1, |world| async move {
         let mirrors = Mirrors::start(&world).await;
         let parent = TraceContext::parse(PARENT.as_bytes()).expect("well formed");
-        let client = mirrors.client().traced(parent);
+        let client = mirrors.client().traced(parent).with_options(CallOptions::new());
         let client = client.header("tenant", b"old").expect("it fits");
         let client = client.set_header("tenant", b"new").expect("it fits");
         assert!(client.request::<Echo>(&Echo).header("tenant", b"again").is_err());
@@ -131,6 +131,7 @@ fn a_deadline_ends_the_retries() {
         mirrors.refusals.store(u32::MAX, Ordering::Relaxed);
         let now = mirrors.nodes[mirrors.caller].now().mono;
         let client = mirrors.client().without_timeout().until(now + secs(2)).until(now + secs(9));
+        let client = client.with_options(CallOptions::new());
 
         let began = world.now();
         let status = client.call(&Echo).await.expect_err("the holder refuses");

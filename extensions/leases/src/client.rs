@@ -42,6 +42,10 @@ pub struct SlotClient<S> {
     slot: u32,
     /// The time limit of a call with all its attempts. `Duration::MAX` means none.
     timeout: Duration,
+    /// The deadline from `until`, which outlasts a change of the options.
+    deadline: Option<Instant>,
+    /// The span from `traced`, which does too.
+    parent: Option<TraceContext>,
     /// The options of each attempt. Their deadline ends the whole call.
     options: CallOptions,
     service: PhantomData<fn() -> S>,
@@ -51,7 +55,7 @@ impl<S: Service> SlotClient<S> {
     pub(crate) fn new(router: Router, slot: u32) -> Self {
         let timeout = timeout_default(router.term());
         let options = CallOptions::new().without_timeout();
-        Self { router, slot, timeout, options, service: PhantomData }
+        Self { router, slot, timeout, deadline: None, parent: None, options, service: PhantomData }
     }
 
     /// Sets the time limit of a call, including all retries. The default is long enough for a dead
@@ -70,7 +74,8 @@ impl<S: Service> SlotClient<S> {
     /// Ends calls at `deadline` at the latest, including all retries: see [`CallOptions::until`].
     #[must_use]
     pub fn until(self, deadline: Instant) -> Self {
-        Self { options: self.options.until(deadline), ..self }
+        let earliest = self.deadline.map_or(deadline, |earlier| earlier.min(deadline));
+        Self { deadline: Some(earliest), ..self }
     }
 
     /// Makes calls yield to the others of their connection: see [`CallOptions::background`].
@@ -82,7 +87,7 @@ impl<S: Service> SlotClient<S> {
     /// Sets the parent span of the calls: see [`CallOptions::traced`].
     #[must_use]
     pub fn traced(self, parent: TraceContext) -> Self {
-        Self { options: self.options.traced(parent), ..self }
+        Self { parent: Some(parent), ..self }
     }
 
     /// Adds a header to each call.
@@ -101,8 +106,9 @@ impl<S: Service> SlotClient<S> {
         Ok(Self { options: self.options.set_header(key, value)?, ..self })
     }
 
-    /// Replaces all settings but the [`timeout`](Self::timeout) of the whole call. The timeout in
-    /// `options` applies to each attempt, and their deadline to the whole call.
+    /// Replaces the headers, the class and any earlier options. The timeout in `options` applies to
+    /// each attempt, and their deadline to the whole call. The effects of [`timeout`](Self::timeout),
+    /// [`until`](Self::until) and [`traced`](Self::traced) stay.
     #[must_use]
     pub fn with_options(self, options: CallOptions) -> Self {
         Self { options, ..self }
@@ -142,13 +148,17 @@ impl<S: Service> SlotClient<S> {
 
     /// Returns the time that a call may take if it begins now.
     fn time_limit(&self) -> Duration {
-        let Some(deadline) = self.options.deadline() else { return self.timeout };
+        let deadlines = self.deadline.into_iter().chain(self.options.deadline());
+        let Some(deadline) = deadlines.min() else { return self.timeout };
         self.timeout.min(deadline.since(self.router.runtime().now().mono))
     }
 
     /// Returns the client for an attempt at `peer`, or an error if the caller has ended.
     fn client(&self, peer: NodeId, deadline: Instant) -> Result<Client<S>, Status> {
-        let client = self.router.client(peer)?.with_options(self.options.clone());
+        let mut client = self.router.client(peer)?.with_options(self.options.clone());
+        if let Some(parent) = self.parent {
+            client = client.traced(parent);
+        }
         Ok(if deadline == Instant::FAR_FUTURE { client } else { client.until(deadline) })
     }
 

@@ -58,13 +58,21 @@ impl At {
         one: impl IntoIterator<Item = u32>,
         other: impl IntoIterator<Item = u32>,
     ) {
-        self.fault(Fault::Cut { from: sorted(one), to: sorted(other), one_way: false });
+        self.fault(Fault::Cut {
+            from: Vec::from_iter(one),
+            to: Vec::from_iter(other),
+            one_way: false,
+        });
     }
 
     /// Blocks all traffic from the nodes in `from` to the nodes in `to`. The other direction still
     /// works.
     pub fn one_way(self, from: impl IntoIterator<Item = u32>, to: impl IntoIterator<Item = u32>) {
-        self.fault(Fault::Cut { from: sorted(from), to: sorted(to), one_way: true });
+        self.fault(Fault::Cut {
+            from: Vec::from_iter(from),
+            to: Vec::from_iter(to),
+            one_way: true,
+        });
     }
 
     /// Makes all links lose the fraction `share` of their packets, from 0 to 1. Datagrams vanish,
@@ -134,11 +142,4 @@ impl At {
     fn until(&self) -> SimTime {
         self.lasts.map_or(SimTime::NEVER, |lasts| self.at + lasts)
     }
-}
-
-fn sorted(nodes: impl IntoIterator<Item = u32>) -> Vec<u32> {
-    let mut nodes: Vec<u32> = nodes.into_iter().collect();
-    nodes.sort_unstable();
-    nodes.dedup();
-    nodes
 }

@@ -469,7 +469,7 @@ impl Network {
         // The payload must not overtake the one before it on this link.
         let waits = self.enqueue_stream(now, (from, to), len, quality.bandwidth);
         let link = self.link(from, to);
-        let earliest = SimTime::from_nanos(self.links.stream_at[link] + 1);
+        let earliest = SimTime::from_nanos(self.links.stream_at[link].saturating_add(1));
         let at = (now + waits + takes).max(earliest);
         self.links.stream_at[link] = at.as_nanos();
         StreamFate::Arrives(at)

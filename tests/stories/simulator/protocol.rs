@@ -11,6 +11,7 @@ use chinwag_lab::search::case::{Case, shrink};
 use chinwag_lab::search::explore::search;
 use chinwag_lab::search::run::{Faults, RunOutcome, Scenario, run, run_with};
 use chinwag_sim::__internals::base::choices::{Bytes, Recorder, Seeded};
+use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::minimise::Parts as _;
 use chinwag_sim::__internals::base::repeat::Twice;
 use chinwag_sim::__internals::base::time::SimTime;
@@ -187,4 +188,33 @@ fn a_run_is_made_small_and_stays_what_it_was() {
         let fewer = small.scenario.without(0, number..number + 1).expect("faults can always go");
         assert!(!is_wrong(&fewer.run()), "fault {number} is needed: {:#?}", small.scenario.plan());
     }
+}
+
+/// A member whose input is blocked suspects everybody, and spreads that when its block ends.
+#[test]
+#[ignore = "slow"]
+fn healthy_members_do_not_lose_each_other_among_slow_ones() {
+    const SLOW: [u32; 8] = [5, 18, 40, 41, 77, 90, 101, 127];
+    const BLOCK: Duration = Duration::from_millis(32_768);
+    const GAP: Duration = Duration::from_millis(4_096);
+
+    let mut plan = Plan::default();
+    for node in SLOW {
+        for turn in 0..4 {
+            plan = plan.with(30 * SECOND + turn * (BLOCK + GAP), BLOCK, Fault::IoBlock(node));
+        }
+    }
+
+    let setup = Setup::unchecked(128, chinwag::Config::lan());
+    let mut world = World::new(setup, plan, 1, Box::new(Seeded::new(1)));
+    world.record_deaths();
+    world.run_until(SimTime::after(150 * SECOND)).expect("nothing is checked");
+
+    let is_slow = |host: HostId| SLOW.contains(&host.get());
+    let mut deaths = world.take_deaths();
+    deaths.retain(|death| !is_slow(death.observer));
+    assert!(!deaths.is_empty(), "the slow members are found");
+
+    deaths.retain(|death| !is_slow(death.subject));
+    assert!(deaths.is_empty(), "{deaths:?}");
 }

@@ -1,5 +1,5 @@
 //! The oracles that only the laboratory runs, and the deliberate defects that test all oracles.
-//! `sim/src/checker/mod.rs` lists the oracles of membership.
+//! `sim/src/checker/oracle.rs` lists them all.
 
 pub(crate) mod calm;
 pub(crate) mod clocks;

@@ -94,11 +94,13 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// - members whose last dial has failed or was slow;
 /// - *silent* members, whose connection brings no bytes although they were pinged;
 /// - *sick* members, whose recent calls have all failed or hang. They get a trial call now and
-///   then. An `AppError` is no failure here, but a missed deadline is.
+///   then. A missed deadline is a failure here. An `AppError` is none, unless it is an error of the
+///   store that is due to the member.
 ///
 /// A slow member gets fewer calls. All clients of a node share these observations. Streams and
 /// calls by key still go to sick and slow members. A selector that
-/// [allows no ejection](NodeSelector::allows_ejection) also keeps its choice of a silent one.
+/// [allows no ejection](NodeSelector::allows_ejection) keeps its choice of a sick, slow or silent
+/// member. Only a call by key passes over a silent one.
 ///
 /// If the chosen member has no capacity, the call waits, and may move to a member that has some.
 ///
