@@ -29,9 +29,9 @@
 //! # Ok::<(), chinwag_core::clock::TooFarAhead>(())
 //! ```
 //!
-//! [`Hlc`] is the clock for one owner. [`SharedHlc`] is the same clock in one atomic word, for all
-//! tasks of a node. Neither reads a system clock, waits, or fails to issue a stamp. They do not
-//! detect concurrent events, and they never set a wall clock.
+//! [`SharedHlc`] keeps the clock in one atomic word, for all tasks of a node. It never reads a
+//! system clock, waits, or fails to issue a stamp. It does not detect concurrent events, and it
+//! never sets a wall clock.
 
 mod hlc;
 mod shared;

@@ -31,7 +31,7 @@ pub struct Silence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SilenceStep {
-    /// Call [`Connection::ping`](crate::rpc::Connection::ping).
+    /// Call `Connection::ping`.
     Ping,
     /// Drop the previous test dial, and dial the peer without encryption. If that succeeds, close
     /// the stream and call [`Silence::handle_reached`].
@@ -63,7 +63,7 @@ impl Silence {
     }
 
     /// Records that a test dial has succeeded. Returns whether to
-    /// [replace](super::Table::replace) the connection, which is so if the dial has overtaken the
+    /// replace the connection, which is so if the dial has overtaken the
     /// ping. On a link that is only slow, the ping's answer comes first.
     pub fn handle_reached(&mut self, now: Instant) -> bool {
         let Some((at, SilenceStep::TestDial)) = &mut self.next else { return false };

@@ -24,13 +24,12 @@ use crate::membership::{Destination, Event, Member};
 use crate::rpc::{Hello, PeerHello};
 use crate::time::Instant;
 
-/// The connections of a node, by handle. The table is part of an [`Endpoint`](super::Endpoint). A
-/// guest (a caller that is not a member) uses a table alone, with the events of its
-/// [`View`](crate::guest::View).
+/// The connections of a node, by handle. The table is part of an [`Endpoint`](super::Endpoint),
+/// which passes its actions on to the driver. A guest (a caller that is not a member) uses a table
+/// alone.
 ///
 /// A connection is opened on demand, kept open, and used by both ends for calls and gossip. When
-/// two nodes dial each other at once, both keep the connection that the lower id dialled. After
-/// each input, call [`poll_action`](Self::poll_action) until it returns `None`.
+/// two nodes dial each other at once, both keep the connection that the lower id dialled.
 #[derive(Debug)]
 pub struct Table {
     local: NodeId,

@@ -22,7 +22,7 @@ const CHUNK_LEN: usize = 32 << 10;
 #[derive(Archive, Serialize, Clone, Debug)]
 #[rkyv(derive(Layout))]
 pub struct SetVoters {
-    /// The group's [name as a part](crate::PartReport::name).
+    /// The group's [name as a part](crate::wire::PartReport::name).
     pub part: String,
     /// The ids of all voters after the change.
     pub voters: Vec<u64>,
@@ -40,7 +40,7 @@ impl Message for SetVoters {
 #[derive(Archive, Serialize, Clone, Debug)]
 #[rkyv(derive(Layout))]
 pub struct TakeBackup {
-    /// The group's [name as a part](crate::PartReport::name).
+    /// The group's [name as a part](crate::wire::PartReport::name).
     pub part: String,
 }
 

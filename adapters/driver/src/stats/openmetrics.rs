@@ -20,8 +20,8 @@ pub const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0;
 const BUCKETS_LOG2: std::ops::RangeInclusive<u32> = 14..=36;
 
 impl Metric {
-    /// Returns the upper bounds of the buckets of [`Metric::METHOD_DURATION`], in seconds. An
-    /// exporter of the crate `metrics` needs them to write a histogram and not a summary.
+    /// Returns the upper bounds of the buckets of the methods' durations, in seconds. An exporter
+    /// of the crate `metrics` needs them to write a histogram and not a summary.
     pub fn duration_buckets() -> Vec<f64> {
         BUCKETS_LOG2.map(|log2| Duration::from_nanos(1 << log2).as_secs_f64()).collect()
     }

@@ -153,7 +153,6 @@ impl Membership {
     /// closed connection is the first sign that the member has crashed.
     ///
     /// Dial each one that has no connection. Other idle connections may be closed.
-    /// [`lifelines_version`](Self::lifelines_version) shows when the list changes.
     pub fn lifelines(&self) -> &[Destination] {
         &self.crashes.lifelines
     }

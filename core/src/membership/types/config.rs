@@ -76,7 +76,7 @@ pub const MESSAGE_LEN_MAX: usize = 16_384;
 /// The maximum number of table transfers that a node sends at once. Further requesters are told to
 /// ask another member.
 pub const TRANSFERS_MAX: usize = 128;
-/// The maximum number of a node's own open table exchanges: one with each of [`SEED_TRIES_MAX`]
+/// The maximum number of a node's own open table exchanges: one with each of `SEED_TRIES_MAX`
 /// seeds, and a few with members.
 pub const EXCHANGES_MAX: usize = 12;
 /// The maximum number of seeds tried at once (§4.8.4). A few silent seeds then delay no join, and a
@@ -94,7 +94,7 @@ pub(crate) const DATAGRAM_LEN_RANGE: (usize, usize) = (1_204, 65_507);
 /// The maximum number of seed addresses in one round. Further ones follow once these have been
 /// tried.
 pub const SEEDS_MAX: usize = 256;
-/// The maximum number of foreign nodes and clusters reported within [`CONFLICT_QUIET`]. Further
+/// The maximum number of foreign nodes and clusters reported within `CONFLICT_QUIET`. Further
 /// ones are only counted.
 pub const FOREIGN_MAX: usize = 64;
 /// The length of the rumour queue from which changes learnt in a table transfer are no longer

@@ -45,7 +45,7 @@ pub enum Carrier<'a> {
     /// The connection to which the channel is [attached](Channel::attach).
     Connection(&'a mut Connection),
     /// The attached connection, which is draining. It only
-    /// [finishes](Connection::finishes_channels) sending the messages already accepted.
+    /// finishes sending the messages already accepted.
     Finishing(&'a mut Connection),
 }
 
@@ -96,7 +96,7 @@ impl Lost {
 /// [`accept`](Self::accept). A sender that cannot wait calls [`queue`](Self::queue).
 ///
 /// The driver [attaches](Self::attach) a connection, and calls [`hear`](Self::hear) when
-/// [`Connection::poll_channels`] returns `true`. After every change it calls [`pump`](Self::pump),
+/// `Connection::poll_channels` returns `true`. After every change it calls [`pump`](Self::pump),
 /// and takes the losses and the finished messages.
 #[derive(Debug)]
 pub struct Channel<N = MethodName<'static>> {
@@ -258,7 +258,7 @@ impl<N: StoredName> Channel<N> {
     }
 
     /// Switches to `connection`, and restarts sending from the oldest message. The connection must
-    /// [take channels](Connection::takes_channels). If its receiver cannot recognise duplicates,
+    /// take channels. If its receiver cannot recognise duplicates,
     /// the messages already sent count as lost.
     pub fn attach(&mut self, now: Instant, connection: &mut Connection) {
         if !self.continues_on(connection) {

@@ -30,7 +30,7 @@ pub(crate) struct ReceiveBudgets {
 /// The part of the request budget that one received request or one-way message uses. Dropping it
 /// lets the peer send more. It takes no lock and wakes no task, so it can be dropped anywhere.
 ///
-/// See [`Connection::hand_over_charges`](crate::rpc::Connection::hand_over_charges).
+/// See `Connection::hand_over_charges`.
 #[derive(Debug)]
 pub struct RequestCharge {
     _reserved: Charge,
