@@ -1,13 +1,4 @@
 //! [`Queue`]: the order in which the waiting writes of Raft and of the store begin.
-//!
-//! Requests begin in the order of their arrival. But if 30 arrive each second and 20 finish, the
-//! oldest is soon always one whose caller is about to give up. All capacity would go to results for
-//! which no caller waits.
-//!
-//! So a caller that gives up leaves a *vacancy* in its place. When the turn of a vacancy comes, the
-//! newest request takes it, and leaves its own place vacant. Under lasting overload nearly all
-//! places at the front are vacant, so the newest requests go first. Yet no request ever has more
-//! places ahead of it than at its arrival. A forecast of who will give up could not promise that.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -29,8 +20,21 @@ pub struct Ticket {
     pub size: usize,
 }
 
-/// Waiting requests. The owner asks for the [next](Self::poll_next) one, and lets it
-/// [begin](Self::begin) if there is room.
+/// The order in which waiting requests begin, also under overload.
+///
+/// Give each request a [`ticket`](Self::ticket), and [`push`](Self::push) it if it must wait. When
+/// there is room, ask for the [next](Self::poll_next) one, and let it [`begin`](Self::begin).
+/// [`remove`](Self::remove) it when it has ended. A request may name *keys*, such as the hashes of
+/// the rows that it writes. Requests with a common key keep their order.
+///
+/// Requests begin in the order of their arrival. But if 30 arrive each second and 20 finish, the
+/// oldest is soon always one whose caller is about to give up. All capacity would go to results for
+/// which no caller waits.
+///
+/// So a caller that gives up leaves a *vacancy* in its place. When the turn of a vacancy comes, the
+/// newest request takes it, and leaves its own place vacant. Under lasting overload nearly all
+/// places at the front are vacant, so the newest requests go first. Yet no request ever has more
+/// places ahead of it than at its arrival. A forecast of who will give up could not promise that.
 #[derive(Debug, Default)]
 pub struct Queue {
     arrivals: u64,

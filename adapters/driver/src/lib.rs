@@ -384,6 +384,8 @@ pub mod error {
 /// | act late in a leave | [`WorkGuardExt`](extension::WorkGuardExt) |
 /// | order waiting requests under overload | [`Queue`](extension::Queue) |
 /// | quote a peer's text in a log | [`printable`](extension::printable), [`excerpt`](extension::excerpt) |
+/// | reuse a service's methods, or call them under another name | [`include_methods`](extension::include_methods), [`RequestExt`](extension::RequestExt) |
+/// | read and save files | [`read_text`](extension::read_text), [`sync_folder_of`](extension::sync_folder_of) |
 /// | run in the simulator | [`record_caught_panic`](extension::record_caught_panic), [`check_real_files_allowed`](extension::check_real_files_allowed) |
 pub mod extension {
     #[doc(inline)]
@@ -395,6 +397,7 @@ pub mod extension {
 
     pub use crate::base::caught_panic::record_caught_panic;
     pub use crate::base::text::{printable, read as read_text, sync_folder_of, zero_warnings};
+    pub use crate::call::request::RequestExt;
     pub use crate::health::condition::ConditionExt;
     pub use crate::health::outage::Grace;
     pub use crate::health::part::{Backup, Command, Part, PartStatus, Parts};

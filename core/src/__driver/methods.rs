@@ -14,22 +14,23 @@ use crate::id::NodeId;
 use crate::membership::{self, Destination, Membership};
 use crate::rpc::channel::{Label, MailboxId, Origin, Receipt, Token};
 use crate::rpc::{
-    Body, CallId, Connection, Distrust, Event, Flush, Headers, Hello, InboundId, PeerHello,
-    Priority, RefusedCalls, Request, RequestCharge, RequestError, RespondError, Side, Status,
+    CallId, Connection, Distrust, Event, Flush, Hello, PeerHello, Priority, RefusedCalls,
+    RequestCharge, RequestError, Side, Status,
 };
 use crate::select::Topology;
 use crate::time::{Instant, Now};
 
 macro_rules! forward {
     (pub trait $name:ident for $type:ident {
-        $(fn $method:ident($($argument:ident: $of:ty),* $(,)?) $(-> $result:ty)?;)*
+        $($(#[$attribute:meta])* fn $method:ident($($argument:ident: $of:ty),* $(,)?) $(-> $result:ty)?;)*
     }) => {
         pub trait $name {
-            $(fn $method($($argument: $of),*) $(-> $result)?;)*
+            $($(#[$attribute])* fn $method($($argument: $of),*) $(-> $result)?;)*
         }
 
         impl $name for $type {
-            $(#[inline(always)]
+            $($(#[$attribute])*
+            #[inline(always)]
             fn $method($($argument: $of),*) $(-> $result)? {
                 Self::$method($($argument),*)
             })*
@@ -43,7 +44,6 @@ forward! {
         fn shut_out_for(self: &mut Self, now: Now, why: Distrust);
         fn shut_out_by_peer(self: &Self) -> Option<Distrust>;
         fn is_closing(self: &Self) -> bool;
-        fn ping(self: &mut Self);
         fn take_events(self: &mut Self, events: &mut VecDeque<Event>);
         fn flush(self: &Self) -> Flush;
         fn side(self: &Self) -> Side;
@@ -54,7 +54,6 @@ forward! {
         fn queued_len(self: &Self) -> usize;
         fn are_answers_behind(self: &Self, priority: Priority) -> bool;
         fn has_waiting_calls(self: &Self) -> bool;
-        fn is_going_away(self: &Self) -> bool;
         fn awaits_go_away(self: &Self) -> bool;
         fn keep_unsent(self: &mut Self);
         fn has_unsent(self: &Self) -> bool;
@@ -67,7 +66,6 @@ forward! {
         fn fail_unsent(self: &mut Self) -> Vec<(CallId, Status)>;
         fn outlast_dials(self: &mut Self, now: Now, call: CallId);
         fn fail_with_dials(self: &mut Self, call: CallId);
-        fn handle_wrong_peer(self: &mut Self, now: Now);
         fn was_established(self: &Self) -> bool;
         fn offer_channels(self: &mut Self, nonce: u64);
         fn has_channels(self: &Self) -> bool;
@@ -80,18 +78,14 @@ forward! {
         fn has_blocked_channels(self: &Self) -> bool;
         fn takes_channels(self: &Self) -> bool;
         fn finishes_channels(self: &Self) -> bool;
-        fn try_one_way(self: &mut Self, now: Now, request: Request<'_>) -> Result<(), RequestError>;
-        fn detach(self: &mut Self, now: Now, call: CallId);
-        fn withdraw(self: &mut Self, now: Now, call: CallId) -> bool;
-        fn respond_with(
+        #[cfg(any(test, feature = "fuzzing"))]
+        fn try_one_way(
             self: &mut Self,
             now: Now,
-            id: InboundId,
-            headers: &Headers,
-            attachments: &[Bytes],
-            result: Result<Body<'_>,
-            Status>,
-        ) -> Result<(), RespondError>;
+            request: crate::rpc::Request<'_>,
+        ) -> Result<(), RequestError>;
+        fn detach(self: &mut Self, now: Now, call: CallId);
+        fn withdraw(self: &mut Self, now: Now, call: CallId) -> bool;
         fn hand_over_charges(self: &mut Self);
         fn take_charge(
             self: &mut Self,
@@ -104,14 +98,12 @@ forward! {
 
 forward! {
     pub trait TableExt for Table {
-        fn new(local: NodeId, connections_max: usize, seed: u64) -> Self;
         fn poll_action(self: &mut Self) -> Option<Action>;
         fn connect(
             self: &mut Self,
             now: Instant,
             to: Destination,
         ) -> Result<ConnectionId, NoConnection>;
-        fn replace(self: &mut Self, now: Instant, id: ConnectionId);
         fn dial_if_due(self: &mut Self, now: Instant, to: Destination);
         fn keep(self: &mut Self, now: Instant, wanted: &[Destination]) -> bool;
         fn handle_accepted(

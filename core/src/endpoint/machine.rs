@@ -44,8 +44,8 @@ use crate::time::{Instant, Now};
 /// - **Certificates.** Call [`Membership::set_certified`]. Check the id in each hello before you
 ///   pass on any event of its connection.
 /// - **Idle connections.** Close them, unless [`Table::is_lifeline`].
-/// - **Silent connections.** Ping a connection on which an awaited answer does not arrive, and
-///   replace it if it stays silent.
+/// - **Silent connections.** [Ping](rpc::Connection::ping) a connection on which an awaited answer
+///   does not arrive, and [replace](Table::replace) it if it stays silent.
 /// - **The leave.** [`Event::LeaveCompleted`] says only that the members know. Finish the
 ///   open calls and close each connection before you stop, also after [`Event::Evicted`].
 ///
@@ -151,9 +151,7 @@ impl<C: Cryptography> Endpoint<C> {
 }
 
 impl<C: Cryptography, S: Access<Seal<C>>, T: Access<Table>> Endpoint<C, S, T> {
-    /// Creates an endpoint from parts, which must be set up as in [`Endpoint::new`]. Connection
-    /// tasks may use a shared table directly, and pass on only the [`Report`]s that membership
-    /// needs.
+    /// Creates an endpoint from parts, which must be set up as in [`Endpoint::new`].
     pub fn with_parts(membership: Membership, seal: Option<S>, table: T) -> Self {
         Self {
             membership,

@@ -70,7 +70,7 @@ struct Gone {
 
 impl Table {
     /// Creates an empty table for node `local`. `seed` determines the jitter of backoffs.
-    pub(crate) fn new(local: NodeId, connections_max: usize, seed: u64) -> Self {
+    pub fn new(local: NodeId, connections_max: usize, seed: u64) -> Self {
         Self {
             local,
             connections_max,
@@ -165,9 +165,9 @@ impl Table {
         self.by_addr.get(&addr).map(|id| &self.entries[id])
     }
 
-    /// Dials beside the [silent](super::Silence) connection `id`, if that still carries a member's
+    /// Dials beside the silent connection `id`, if that still carries a member's
     /// calls. It carries them until the new one has its hello (`docs/protocol.md` §5.8.3).
-    pub(crate) fn replace(&mut self, now: Instant, id: ConnectionId) {
+    pub fn replace(&mut self, now: Instant, id: ConnectionId) {
         let Some(member) = self.get(id).and_then(|entry| entry.member) else { return };
         if self.route(member) != Some(id) {
             return;

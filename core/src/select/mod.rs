@@ -186,7 +186,6 @@ pub trait NodeSelector: Send + Sync {
     }
 
     /// Returns the property for which the selector picks a single member.
-    #[doc(hidden)]
     fn preference(&self) -> Preference {
         Preference::Unknown
     }

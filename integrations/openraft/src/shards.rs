@@ -7,6 +7,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use chinwag::client::{CallOptions, StreamCall};
+use chinwag::extension::RequestExt;
 use chinwag::messages::{Method, Received, Streaming};
 use chinwag::protocol::rpc::config::NAME_LEN_MAX;
 use chinwag::server::{Handler, Methods, StreamHandler};

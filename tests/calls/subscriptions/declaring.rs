@@ -1,5 +1,6 @@
 //! The ways to declare a subscription, and its deadline.
 
+use chinwag::extension::RequestExt;
 use chinwag::messages::{Layouts, Method, Never, Streaming, stream_fingerprint};
 use chinwag::server::{Methods, StreamHandler};
 use chinwag::{Context, Incoming, Outgoing, Service, View, message};

@@ -6,7 +6,8 @@ thread_local! {
     static HAS_CAUGHT_PANIC: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Records that chinwag has caught a panic of user code on this thread.
+/// Records that a panic of the program's code was caught on this thread. Call it after a
+/// `catch_unwind` has caught one, so that the simulator fails the seed. It has no other effect.
 #[cold]
 pub fn record_caught_panic() {
     HAS_CAUGHT_PANIC.set(true);

@@ -98,11 +98,19 @@ impl<'a, C, M: Method> Request<'a, C, M> {
         self.envelope.attachments.push(bytes.into());
         self
     }
+}
 
+/// The method of a [`Request`] that only extensions need.
+pub trait RequestExt {
     /// Sends the request to the service called `name`, instead of the client's
     /// [`Service::NAME`](crate::Service::NAME). It lets an extension use one type of client for
     /// several services with the same methods. A one-way message keeps the client's mailbox.
-    pub fn service_name(mut self, name: &'static str) -> Self {
+    #[must_use]
+    fn service_name(self, name: &'static str) -> Self;
+}
+
+impl<C, M: Method> RequestExt for Request<'_, C, M> {
+    fn service_name(mut self, name: &'static str) -> Self {
         self.envelope.service = Some(name);
         self
     }

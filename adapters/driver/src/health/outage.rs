@@ -18,7 +18,7 @@ const MET_MIN: Duration = Duration::from_secs(5);
 pub enum Grace {
     /// They are refused at once, because their handlers would give wrong answers.
     None,
-    /// They are admitted for 5 s, because their handlers wait for the part, or fail.
+    /// They are admitted for 5 s, because their handlers wait for the extension, or fail.
     Usual,
 }
 

@@ -18,7 +18,8 @@ use crate::base::sync::lock;
 /// The future of a command to a [`Part`].
 pub type Command<'a, T> = Pin<Box<dyn Future<Output = Result<T, Status>> + Send + 'a>>;
 
-/// One node's share of a Raft group, the store or the leases.
+/// One node's share of an extension that needs a majority, such as a Raft group, the store or the
+/// leases. Register it with [`Parts::add`].
 pub trait Part: Send + Sync {
     /// Returns the state that this node knows without asking others, or `None` after the end.
     fn status(&self) -> Option<PartStatus>;

@@ -14,7 +14,11 @@ const LOCAL: &str = "chinwag.failed-part";
 /// The header of a failed response. Its value is empty.
 const SENT: &str = "chinwag.member-fault";
 
-/// Returns `status` as a failure of this node's part with the condition `name`.
+/// Returns `status`, marked as a failure of this node's extension with the condition `name`. Use it
+/// for an error that another member would not have, such as that of a full disk.
+///
+/// If a handler that needs the condition returns the status, balanced callers count it as a failure
+/// of this member, although it is an `AppError`.
 pub fn blame_part(status: Status, name: &str) -> Status {
     match status.headers().clone().with(LOCAL, name.as_bytes()) {
         Ok(headers) => status.with_headers(headers),

@@ -89,7 +89,7 @@ pub enum Side {
 }
 
 /// The state machine for one byte stream, which carries calls, one-way messages and gossip in both
-/// directions.
+/// directions. To send one-way messages, use a [`Stack`](crate::stack::Stack).
 ///
 /// # The duties of a driver
 ///
@@ -430,7 +430,7 @@ impl Connection {
 
     /// Asks the peer for a sign of life. Does nothing while other frames are queued, so that pings
     /// do not pile up if the peer does not read.
-    pub(crate) fn ping(&mut self) {
+    pub fn ping(&mut self) {
         if self.peer().is_some() && self.frame_buffer.len() == 0 {
             self.frame_buffer.plain(FrameHeader::new(Kind::Ping, 0), &[]);
         }
@@ -654,7 +654,7 @@ impl Connection {
 
     /// Returns whether either side has begun a graceful close, so that new calls need another
     /// connection.
-    pub(crate) fn is_going_away(&self) -> bool {
+    pub fn is_going_away(&self) -> bool {
         self.away.since.is_some() || self.away.has_peer
     }
 

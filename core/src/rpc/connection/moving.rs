@@ -104,7 +104,7 @@ impl Connection {
 
     /// Closes the connection because the driver rejects the peer that sent the hello. It ends as
     /// after [`handle_closed`](Self::handle_closed), and counts as a failed dial.
-    pub(crate) fn handle_wrong_peer(&mut self, _now: Now) {
+    pub fn handle_wrong_peer(&mut self, _now: Now) {
         self.unsent.was_established = false;
         self.close(CloseReason::Lost);
     }

@@ -213,7 +213,7 @@ impl Connection {
     /// # Errors
     /// See [`RespondError`].
     #[inline(always)]
-    pub(crate) fn respond_with(
+    pub fn respond_with(
         &mut self,
         now: Now,
         id: InboundId,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chinwag::Service;
 use chinwag::codec::CborCodec;
+use chinwag::extension::RequestExt;
 use chinwag::messages::{Cbor, Codec};
 use chinwag_tokio::Node;
 use openraft::{EntryPayload, Vote};

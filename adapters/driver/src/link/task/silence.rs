@@ -2,8 +2,8 @@
 
 use std::task::{Context, Poll};
 
+use chinwag_core::__driver::TableExt;
 use chinwag_core::__driver::endpoint::SilenceStep;
-use chinwag_core::__driver::{ConnectionExt, TableExt};
 use chinwag_core::time::Now;
 
 use super::LinkTask;

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::task::{Context, Poll};
 
-use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::drain::Phase;
 use chinwag_core::time::{Instant, Now};
 
