@@ -196,7 +196,7 @@ fn a_cut_with_an_unsorted_side_reaches_all_its_hosts() {
         world.now_goes_wrong().fault(Fault::Cut { from: vec![2, 0], to: vec![1], one_way: false });
         world.run_for(secs(60)).await;
 
-        let sizes: Vec<usize> = nodes.iter().map(|node| node.members().len()).collect();
+        let sizes: Vec<usize> = nodes.iter().map(|node| node.members().live()).collect();
         assert_eq!(sizes, [2, 1, 2]);
     });
 }
