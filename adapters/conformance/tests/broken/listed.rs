@@ -18,7 +18,8 @@ fn every_case_is_in_the_suite() {
     let list = include_str!("../../src/lib.rs").split_once("] $host;\n").expect("the list").1;
     let listed: BTreeSet<&str> =
         list.split("};").next().expect("its end").split_whitespace().collect();
-    let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).expect("a folder");
+    let files =
+        fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cases")).expect("a folder");
     let sources = files.map(|file| fs::read_to_string(file.expect("a file").path()).expect("text"));
     let written: Vec<String> = sources.flat_map(|source| Vec::from_iter(cases(&source))).collect();
     assert!(written.len() > 100, "the cases were found: {written:?}");
