@@ -228,7 +228,7 @@ mod tests {
         let of = |events: &[(u64, u64, u64)]| {
             let mut hash = TraceHash::default();
             events.iter().for_each(|&(at, what, contents)| {
-                hash.add(SimTime::from_nanos(at), what, contents)
+                hash.add(SimTime::from_nanos(at), what, contents);
             });
             hash.to_string()
         };

@@ -250,8 +250,8 @@ fn have_diverged(runs: &[StoryOutcome]) -> bool {
     runs.iter().any(|outcome| outcome.hash != runs[0].hash)
 }
 
-/// Runs the test function `story` once, and reads every random choice from `bytes`
-/// ([`Bytes`]). After their end, each choice is "no fault". Use it as the body of a fuzz target for
+/// Runs the test function `story` once, and reads every random choice from `bytes`.
+/// After their end, each choice is "no fault". Use it as the body of a fuzz target for
 /// your services (`docs/fuzzing.md`): a coverage-guided fuzzer finds schedules that seeds reach
 /// only by luck.
 ///

@@ -53,7 +53,7 @@ fn what_is_unsound_is_caught() {
     });
     assert_eq!(twice, Some("rpc_once"));
     let elsewhere = caught(|ledger| {
-        drop(ledger.runs(ledger.begin(HostId::new(0), HostId::new(1)).id, HostId::new(2), true))
+        drop(ledger.runs(ledger.begin(HostId::new(0), HostId::new(1)).id, HostId::new(2), true));
     });
     assert_eq!(elsewhere, Some("rpc_once"));
     assert_eq!(
