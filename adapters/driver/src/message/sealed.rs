@@ -33,12 +33,6 @@ pub trait Sealed {
     {
         self.encode().map(Packed::from)
     }
-
-    /// Returns whether the body is a view that may hold a receive buffer.
-    #[inline]
-    fn __may_be_charged(&self) -> bool {
-        false
-    }
 }
 
 impl<T: Payload> Sealed for T {
@@ -56,10 +50,6 @@ impl<T: Payload> Sealed for T {
 
 impl<T: Payload> Sealed for View<T> {
     const LAYOUT: [usize; 2] = T::LAYOUT;
-
-    fn __may_be_charged(&self) -> bool {
-        !View::is_detached(self)
-    }
 }
 
 impl Sealed for Never {

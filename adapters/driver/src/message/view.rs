@@ -138,10 +138,6 @@ impl<T: Payload> View<T> {
         Self::copied(&view.bytes, page_offset).unwrap_or_else(|_| view.clone())
     }
 
-    pub(super) fn is_detached(view: &Self) -> bool {
-        view.is_detached
-    }
-
     /// Validates a copy of `bytes`. If they need more than `ALIGN`, the copy begins `page_offset`
     /// bytes into a page.
     fn copied(bytes: &[u8], page_offset: usize) -> Result<Self, Malformed> {
