@@ -22,7 +22,10 @@ use crate::time::{Instant, Now};
 
 macro_rules! forward {
     (pub trait $name:ident for $type:ident {
-        $($(#[$attribute:meta])* fn $method:ident($($argument:ident: $of:ty),* $(,)?) $(-> $result:ty)?;)*
+        $(
+            $(#[$attribute:meta])*
+            fn $method:ident($($argument:ident: $of:ty),* $(,)?) $(-> $result:ty)?;
+        )*
     }) => {
         pub trait $name {
             $($(#[$attribute])* fn $method($($argument: $of),*) $(-> $result)?;)*

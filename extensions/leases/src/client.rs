@@ -107,8 +107,8 @@ impl<S: Service> SlotClient<S> {
     }
 
     /// Replaces the headers, the class and any earlier options. The timeout in `options` applies to
-    /// each attempt, and their deadline to the whole call. The effects of [`timeout`](Self::timeout),
-    /// [`until`](Self::until) and [`traced`](Self::traced) stay.
+    /// each attempt, and their deadline to the whole call. The effects of
+    /// [`timeout`](Self::timeout), [`until`](Self::until) and [`traced`](Self::traced) stay.
     #[must_use]
     pub fn with_options(self, options: CallOptions) -> Self {
         Self { options, ..self }
