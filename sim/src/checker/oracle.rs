@@ -9,7 +9,7 @@ macro_rules! oracles {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
         /// A check that can fail a run. Each variant says what must hold.
         ///
-        /// Those from `RpcOnce` to `WhoIsReached` watch the laboratory's workload, and not a story.
+        /// The variants from `RpcOnce` to `WhoIsReached` watch only the laboratory's workload.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Oracle {
             $($(#[$doc])* $variant,)*
