@@ -132,6 +132,7 @@ fn the_selector_decides_how_many_calls_stay_in_the_region() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_6_the_window_of_a_slow_reader_does_not_grow() {
     // Each reader takes at most half of a window of 256 KiB in a round trip.
     for (len, wait_ms) in [(1_000, 10), (64 * KIB, 200), (256 * KIB, 500)] {

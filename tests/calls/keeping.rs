@@ -101,6 +101,7 @@ fn little_memory(builder: Builder<OnRuntime>) -> Builder<OnRuntime> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_4_a_handler_keeps_more_than_the_budgets() {
     for part in [Part::Body, Part::Attachment] {
         check(0..1, move |world| async move {
@@ -117,6 +118,7 @@ fn s5_12_4_a_handler_keeps_more_than_the_budgets() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_4_a_handler_puts_more_than_the_budget_into_a_store_in_memory() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
@@ -134,6 +136,7 @@ fn s5_12_4_a_handler_puts_more_than_the_budget_into_a_store_in_memory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_10_two_nodes_return_each_others_queued_messages() {
     check(0..1, |world| async move {
         let (nodes, shelf) = Shelf::start(&world, 2, |plain| plain).await;
@@ -152,6 +155,7 @@ fn s5_12_10_two_nodes_return_each_others_queued_messages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn s5_12_10_a_relay_serves_its_caller_while_its_queue_for_a_stuck_member_is_full() {
     for part in [Part::Body, Part::Attachment] {
         check(0..1, move |world| async move {

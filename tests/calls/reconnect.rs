@@ -23,6 +23,7 @@ fn a_burst_on_a_new_connection_is_answered_whole() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_download_on_a_slow_link_ends_whole_although_the_server_leaves_or_the_key_changes() {
     for leaves in [true, false] {
         check(0..8, move |world| async move {

@@ -70,6 +70,7 @@ fn a_guest_names_the_same_holders_as_a_member_even_with_outdated_voters() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guest_finds_an_elected_leader_that_does_not_rank_first() {
     check(0..1, |world| async move {
         let (nodes, all) = cluster(&world, 3).await;

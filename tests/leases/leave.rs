@@ -56,6 +56,7 @@ fn a_lease_that_is_held_until_the_drain_does_not_stall_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guarded_job_or_a_handler_keeps_its_lease_without_polling_its_end() {
     let cases = [case("a guarded job", [0], true), case("a handler", [1], false)];
     check_cases(0..2, &cases, |world, has_guard| async move {

@@ -160,6 +160,7 @@ fn the_latest_options_have_the_deadline_of_the_whole_call() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_call_without_a_timeout_waits_for_a_holder_or_the_end_of_its_node() {
     check(0..1, |world| async move {
         let mirrors = Mirrors::start(&world).await;

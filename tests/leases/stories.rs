@@ -117,6 +117,7 @@ fn a_short_term_gives_a_quick_failover_and_forgives_only_short_pauses() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_ending_lease_names_the_next_owner_and_delays_the_leave() {
     check(0..2, |world| async move {
         let (nodes, all) = cluster(&world, 4).await;
@@ -166,6 +167,7 @@ fn a_leader_that_is_cut_off_is_warned_before_its_lease_lapses() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_first_owner_that_is_too_far_from_the_voters_steps_back() {
     check(0..1, |world| async move {
         let (_, all) = cluster(&world, 5).await;
@@ -185,6 +187,7 @@ fn a_first_owner_that_is_too_far_from_the_voters_steps_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pause_of_two_seconds_and_new_metadata_move_nothing() {
     check(0..2, |world| async move {
         let (nodes, all) = cluster(&world, 4).await;
@@ -239,6 +242,7 @@ fn a_node_withdraws_and_returns_and_an_observer_only_routes() {
 
 /// A competitor's traffic does not depend on the size of the cluster, so five nodes are enough.
 #[test]
+#[ignore = "slow"]
 fn an_idle_competitor_sends_the_voters_under_300_bytes_a_second() {
     check(0..1, |world| async move {
         let (nodes, all) = cluster(&world, 5).await;

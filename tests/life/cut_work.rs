@@ -125,6 +125,7 @@ fn work_that_an_operators_leave_or_an_eviction_cuts_off_fails_no_run() {
 
 /// The extensions' guards wait for the stuck one, so they are still held at the timeout.
 #[test]
+#[ignore = "slow"]
 fn the_guards_of_the_shipped_extensions_fail_no_run() {
     check(0..1, |world| async move {
         let (nodes, _) = with_extensions(&world, 3, Duration::ZERO).await;

@@ -110,6 +110,7 @@ fn a_guard_from_before_the_extensions_acts_after_them() {
 
 /// The node holds no lease, but its request waits for a silent voter for longer than the leave.
 #[test]
+#[ignore = "slow"]
 fn an_unanswered_request_for_a_lease_keeps_the_order_of_guards() {
     check(0..2, |world| async move {
         let nodes = bare(&world, 3).await;

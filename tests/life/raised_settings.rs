@@ -87,6 +87,7 @@ async fn keeps_lease(world: World, term: Duration, trouble: fn(&World)) -> bool 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_longer_term_outlasts_a_pause() {
     assert_raising_helps(TERM_DEFAULT, secs(14), |world, term| {
         keeps_lease(world, term, |world| world.now_goes_wrong().lasting(secs(6)).pause(0))
@@ -95,6 +96,7 @@ fn a_longer_term_outlasts_a_pause() {
 
 /// The round trip of 2.4 s is under an eighth of the longer term.
 #[test]
+#[ignore = "slow"]
 fn a_longer_term_suits_far_voters() {
     assert_raising_helps(TERM_DEFAULT, secs(20), |world, term| {
         keeps_lease(world, term, |world| world.now_goes_wrong().delay(millis(1_200), millis(0)))

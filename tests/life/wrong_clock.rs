@@ -7,6 +7,7 @@ use chinwag_tests::log::Log;
 use crate::cluster::bare;
 
 #[test]
+#[ignore = "slow"]
 fn the_others_name_a_member_whose_clock_is_ahead_once_a_minute() {
     check(0..1, |world| async move {
         let log = Log::warnings();

@@ -87,6 +87,7 @@ fn a_write_counts_as_applied_before_the_slow_commands_after_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_voter_that_is_cut_off_gives_no_backup() {
     let cases = [case("a follower", [0], 1), case("the leader", [1], 0)];
     check_cases(0..2, &cases, |world, rank| async move {

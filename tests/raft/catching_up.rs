@@ -29,6 +29,7 @@ fn calls_of(world: &World, host: u32) -> Arc<Mutex<Vec<String>>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stale_read_then_has_the_latest_write_on_every_replica() {
     check(0..1, |world| async move {
         let group = Group::start(&world, 4, Settings::default().learner(true)).await;

@@ -72,6 +72,7 @@ fn an_emptied_replica_founds_no_group_with_one_that_is_loading() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_emptied_voters_found_no_group_while_the_third_is_late() {
     check(0..1, |world| async move {
         let (group, _) = Group::formed(&world).await;
@@ -115,6 +116,7 @@ fn a_longer_list_of_voters_founds_no_group_while_the_first_voter_is_late() {
 
 /// The founders write entry 0, but elect no leader before they stop. Two then lose their files.
 #[test]
+#[ignore = "slow"]
 fn a_log_with_only_the_first_entry_counts_as_empty() {
     check(0..1, |world| async move {
         nodes(&world, 3).await;

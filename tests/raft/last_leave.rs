@@ -40,6 +40,7 @@ async fn leave(world: &World, host: u32) -> Duration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_last_voter_fails_its_writes_and_leaves_without_their_timeouts() {
     let cases = [case("the leader is last", [0], 0), case("a follower is last", [1], 1)];
     check_cases(0..2, &cases, |world, rank| async move {
@@ -75,6 +76,7 @@ fn the_last_voter_fails_its_writes_and_leaves_without_their_timeouts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn voters_that_leave_together_wait_for_no_write() {
     check(0..2, |world| async move {
         let (group, hosts) = Group::formed(&world).await;

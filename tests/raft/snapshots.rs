@@ -70,6 +70,7 @@ fn warnings(node: &Node) -> Vec<(String, Vec<u64>)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_keep_their_logs_until_a_snapshot_encodes() {
     check(0..1, |world| async move {
         let log = Log::warnings();

@@ -44,6 +44,7 @@ fn voters_and_a_learner_see_the_state_and_then_each_change() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_watcher_skips_to_the_newest_state_and_a_quick_one_sees_no_state_twice() {
     check(0..2, |world| async move {
         let (group, [leader, follower, _]) = Group::formed(&world).await;

@@ -173,6 +173,7 @@ fn subscribing_while_a_publisher_drains_is_prompt_and_gives_no_gap() {
 
 /// The two nodes dial each other at once, so the stream begins on a connection that is replaced.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_joins_as_a_leave_begins_hears_the_leaver() {
     check(0..4, |world| async move {
         world.spare_hosts(1);

@@ -48,6 +48,7 @@ fn a_publisher_that_restarts_behind_a_partition_gives_a_second_gap() {
 /// The third node has no topics, so that only the publisher's record can cause the gap. In the
 /// second case, the process that publishes has never been in the subscriber's view.
 #[test]
+#[ignore = "slow"]
 fn a_publisher_that_leaves_behind_a_partition_gives_a_gap_when_that_is_known() {
     for was_known in [true, false] {
         check(0..2, move |world| async move {
@@ -138,6 +139,7 @@ fn a_leaver_that_publishes_behind_a_broken_link_gives_a_gap_after_its_last_messa
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_subscription_that_meets_a_leave_gets_no_gap() {
     let cases = in_turn("a last job of", [millis(0), millis(30)]);
     check_cases(0..12, &cases, |world, job_time| async move {

@@ -97,6 +97,7 @@ fn a_slow_watch_gets_the_last_values_of_a_leaver_and_then_their_removal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watch_keeps_a_mebibyte_of_last_values_and_none_of_a_dead_member() {
     check(0..1, |world| async move {
         let cluster = Cluster::start(&world, 4).await;

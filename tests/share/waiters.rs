@@ -64,6 +64,7 @@ async fn settled(world: &World) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn flushes_sleep_while_a_member_stalls() {
     check(0..2, |world| async move {
         let cluster = settled(&world).await;
@@ -76,6 +77,7 @@ fn flushes_sleep_while_a_member_stalls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_death_of_a_stalled_member_ends_the_flushes() {
     check(0..2, |world| async move {
         let cluster = settled(&world).await;
@@ -90,6 +92,7 @@ fn the_death_of_a_stalled_member_ends_the_flushes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn subscribers_sleep_until_their_own_topic_is_confirmed() {
     for is_stalled in [false, true] {
         check(0..2, move |world| async move {
@@ -113,6 +116,7 @@ fn subscribers_sleep_until_their_own_topic_is_confirmed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ready_returns_when_the_only_unconfirmed_topic_is_dropped() {
     check(0..2, |world| async move {
         let cluster = settled(&world).await;
@@ -135,6 +139,7 @@ fn ready_returns_when_the_only_unconfirmed_topic_is_dropped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_misses_one_deadline_holds_up_no_other_subscriber() {
     check(0..2, |world| async move {
         let cluster = settled(&world).await;

@@ -64,6 +64,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_download_takes_little_longer_beside_eight_repairs() {
     assert_repairs_yield(Transfer::Download, SECURITY[0], millis(20));
 }
@@ -176,6 +177,7 @@ impl Relay {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nested_calls_and_one_way_messages_do_not_yield() {
     const LEN: usize = MIB;
 

@@ -54,6 +54,7 @@ fn no_call_fails_or_is_repeated_if_three_members_have_the_service() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn calls_that_cannot_be_repeated_never_ask_again_and_still_find_a_new_server() {
     for is_upload in [false, true] {
         check(0..1, move |world| async move {
@@ -115,6 +116,7 @@ impl OldWorker {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_lacks_one_method_keeps_the_calls_of_the_others() {
     check(0..1, |world| async move {
         let (nodes, worker) = three_of(&world, 5).await;

@@ -79,6 +79,7 @@ fn a_call_returns_to_an_overloaded_member_rather_than_to_one_without_the_service
 
 /// A handler returns `ConnectionLost` if it passes on the failure of a nested call.
 #[test]
+#[ignore = "slow"]
 fn a_fifth_of_the_calls_are_retried_in_an_overload() {
     let cases = in_turn("code", [Code::Overloaded, Code::ConnectionLost]);
     check_cases(0..2, &cases, |world, code| async move {

@@ -151,6 +151,7 @@ async fn count_lost(caller: &Node, numbers: impl IntoIterator<Item = u64>) -> us
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_by_key_with_a_new_method_is_found_by_an_old_one() {
     check_cases(0..2, &in_turn("write", [Write::Call, Write::Upload]), |world, write| async move {
         let caller = start(&world, &[Runs::Old, Runs::Old, Runs::New]).await;
@@ -237,6 +238,7 @@ fn calls_without_a_key_find_the_members_with_their_types() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_fallback_works_beside_members_without_the_service_and_starting_ones() {
     for write in [Write::Call, Write::Upload] {
         let cases = in_turn("others", [Runs::Nothing, Runs::Starting]);

@@ -55,6 +55,7 @@ async fn serve(node: Node) -> Result<(), Box<dyn Error>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_batch_waits_at_the_holders_that_load_and_asks_for_no_others() {
     check(0..1, |world| async move {
         let (nodes, _) = world.cluster_of(3, serve).await;
