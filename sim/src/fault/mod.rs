@@ -40,7 +40,7 @@ use crate::base::trace::record::RecordKind;
 /// mild faults.
 pub(crate) const MILD_PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// A list of node indices, in ascending order.
+/// A list of node indices. A story may give them in any order.
 pub type Nodes = Vec<u32>;
 
 /// A fault, or a user operation, that the simulator can apply to a cluster.
