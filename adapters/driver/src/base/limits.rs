@@ -45,8 +45,8 @@ pub(crate) const MAILBOX_HELD: usize = 8 * 1024;
 /// messages are dropped. A peer that keeps to its send window stays far below the limit.
 pub const MAILBOX_LEN_MAX: usize = 16 * 1024 * 1024;
 
-/// The time without progress in a mailbox after which the log warns, and after which a handler that
-/// waits to send to it fails. A leave waits equally long for open calls.
+/// The time without progress in a mailbox after which the log warns, and after which a handler's
+/// send to it fails if the message cannot be queued. A leave waits equally long for open calls.
 pub const MAILBOX_STALL_MAX: Duration = Duration::from_secs(30);
 
 /// The minimum time between two receipts (acknowledgements to the sender) while a mailbox runs a

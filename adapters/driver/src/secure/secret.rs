@@ -82,7 +82,7 @@ impl Secret {
 
     /// Reads a secret from a file, as [`Secret::write_new`] writes it. On Unix, a file that
     /// everybody can read, or that its group can write, is refused. The file is read by
-    /// [`text::read`], and may have at most 64 KiB.
+    /// [`read_text`](crate::extension::read_text), and may have at most 64 KiB.
     ///
     /// # Errors
     /// [`SecretError`].

@@ -128,12 +128,12 @@ pub struct MethodStats {
     pub service: &'static str,
     /// The name of the method.
     pub method: &'static str,
-    /// Calls that have begun. Inbound calls count only if they reached the handler.
+    /// Calls that have begun. Inbound calls count even if they are refused on arrival.
     pub calls: u64,
     /// Calls that have begun and not ended. This includes outbound calls that wait for a free slot
     /// of their connection.
     pub in_flight: u64,
-    /// One-way messages sent (outbound) or handled (inbound).
+    /// One-way messages sent (outbound), or handled or refused (inbound).
     pub one_ways: u64,
     /// The number of failures for each code, sorted by code. A call that its caller dropped counts
     /// as `Cancelled`.
@@ -145,7 +145,7 @@ pub struct MethodStats {
     pub bytes_out: u64,
     /// The durations of all ended calls, failures included. An outbound call is timed from its
     /// start to its end. An inbound call is timed from when its connection began to process the
-    /// received bytes until the answer was queued.
+    /// received bytes until the answer was queued. One that is refused on arrival counts as zero.
     pub latency: Latency,
 }
 

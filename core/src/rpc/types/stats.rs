@@ -35,7 +35,7 @@ pub struct Stats {
     pub late_chunks: u64,
     /// Responses dropped on arrival, because the node had no memory left for them.
     pub answers_dropped: u64,
-    /// One-way messages dropped: too large, without memory, or never sent.
+    /// One-way messages of the peer that were dropped without a `OneWay` event.
     pub one_way_dropped: u64,
     /// Gossip frames dropped: too large, the event queue was full, the peer was shut out, or the
     /// connection went away before the peer's hello.
