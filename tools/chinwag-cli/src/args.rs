@@ -152,7 +152,7 @@ pub(crate) struct Cluster {
     #[arg(hide_env_values = true)]
     pub(crate) headers: Vec<String>,
     /// How long a member may take to answer. If all seeds are silent, the tool waits at least 5s.
-    /// `evict` and `leave` wait a fifth of it for the reports behind their warnings
+    /// `evict` and `leave` wait a fifth of it for the reports by which they refuse or warn
     #[arg(
         long,
         global = true,

@@ -249,7 +249,7 @@ metrics! {
     /// Calls not tried again because too many had been.
     RETRIES_UNAFFORDABLE: Counter "chinwag_retries_unaffordable_total" Count
         = Node(|s| s.retries_unaffordable);
-    /// Times that balanced calls began to pass over a failing or slow member.
+    /// Times that balanced calls began to pass over a failing or hanging member.
     EJECTIONS: Counter "chinwag_ejections_total" Count = Node(|s| s.ejections);
     /// One-way messages that were accepted here and may not have begun.
     ONE_WAYS_LOST: Counter "chinwag_one_ways_lost_total" Count = Node(|s| s.one_ways_lost);
