@@ -1,10 +1,10 @@
 //! Tests of a single agent and its commands.
 
 use std::collections::BTreeSet;
-use std::net::{TcpListener, UdpSocket};
+use std::net::TcpListener;
 use std::process::{Output, Stdio};
 
-use crate::common::{AGENT, ANY_PORT, Cluster, ask, signal, within};
+use crate::common::{AGENT, ANY_PORT, Cluster, ask, bind_fixed_port, signal, within};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -188,7 +188,8 @@ async fn clusters_of_other_names_stay_apart() {
 async fn mistakes_are_one_line_on_stderr_and_another_exit_code() {
     let tcp = TcpListener::bind(ANY_PORT).expect("bound");
     let tcp_addr = tcp.local_addr().expect("bound").to_string();
-    let udp = UdpSocket::bind(ANY_PORT).expect("bound");
+    // The agent binds TCP first, so it reports the UDP port only if the TCP port is free.
+    let (_, udp) = bind_fixed_port();
     let udp_addr = udp.local_addr().expect("bound").to_string();
     let well = ["--id", "1", "--listen", ANY_PORT];
     let long = format!("k={}", "v".repeat(600));

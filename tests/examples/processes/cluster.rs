@@ -1,10 +1,8 @@
 //! Tests of clusters of real processes.
 
-use std::net::{TcpListener, UdpSocket};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-use crate::common::{ANY_PORT, Cluster, program, signal, within};
+use crate::common::{ANY_PORT, Cluster, bind_fixed_port, program, signal, within};
 use chinwag_agent::process::Program;
 use chinwag_agent::runtime::Kind;
 use rustix::process::Signal;
@@ -104,16 +102,8 @@ async fn all_but_one_die_and_come_back_elsewhere_through_the_one() {
     }
 }
 
-/// Returns a loopback address that is free for UDP and TCP, with a port below the ephemeral range.
+/// Returns a loopback address that is free for UDP and TCP.
 fn free_addr() -> String {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Concurrent test runs start at different ports.
-    let offset = u16::try_from(std::process::id() % 600 * 17).expect("below 10,200");
-    loop {
-        let port = 20_000 + (offset + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000;
-        let addr = format!("127.0.0.1:{port}");
-        if TcpListener::bind(&addr).is_ok() && UdpSocket::bind(&addr).is_ok() {
-            return addr;
-        }
-    }
+    let (listener, _) = bind_fixed_port();
+    listener.local_addr().expect("bound").to_string()
 }

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use chinwag_agent::process::{Agent, Program};
@@ -19,6 +21,22 @@ pub(crate) const AGENT: &str = env!("CARGO_BIN_EXE_chinwag-agent");
 
 pub(crate) fn program() -> Program {
     Program::at(AGENT)
+}
+
+/// Binds one loopback port for both TCP and UDP. The port is below the ephemeral range, so the
+/// system gives it to no other test after either socket is dropped.
+pub(crate) fn bind_fixed_port() -> (TcpListener, UdpSocket) {
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+
+    // Concurrent test runs start at different ports.
+    let offset = u16::try_from(std::process::id() % 600 * 17).expect("below 10,200");
+    loop {
+        let port = 20_000 + (offset + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000;
+        let addr = (Ipv4Addr::LOCALHOST, port);
+        if let (Ok(listener), Ok(udp)) = (TcpListener::bind(addr), UdpSocket::bind(addr)) {
+            return (listener, udp);
+        }
+    }
 }
 
 /// Returns the result of `future`. Panics if it fails or takes longer than `PATIENCE`.
