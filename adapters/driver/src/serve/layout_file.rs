@@ -8,12 +8,15 @@ use std::{fs, io};
 use chinwag_core::layout::TypeLayout;
 use chinwag_core::rpc::CallPart;
 
-use crate::base::debug_as_display;
+use crate::base::{debug_as_display, text};
 use crate::serve::service::{AddServiceError, Declaration, Service};
 use crate::serve::signature::Signature;
 
 /// The environment variable that makes [`check_layouts`] write its file.
 const WRITE: &str = "CHINWAG_WRITE_LAYOUTS";
+
+/// The most bytes of a layouts file. That of the store has about 20 kB.
+const FILE_LEN_MAX: usize = 64 << 20;
 
 /// The words after a method's name in the path of the entry that lists its parameters.
 const PARAMETERS: &str = " (parameters)";
@@ -48,7 +51,7 @@ pub fn check_layouts<S: Service>(path: impl AsRef<Path>) -> Result<(), LayoutsEr
         let written = written.and_then(|()| fs::write(&path, current));
         return written.map_err(|source| LayoutsError::File { path, source });
     }
-    let differences = match fs::read_to_string(&path) {
+    let differences = match text::read(&path, FILE_LEN_MAX) {
         Ok(recorded) => differences(&recorded, &current),
         Err(source) => return Err(LayoutsError::File { path, source }),
     };
@@ -118,8 +121,8 @@ fn signature_entries(method: &str, signature: Signature) -> Vec<(String, String)
 /// Hashes derive from the other lines, so they are reported only if nothing else differs.
 fn differences(recorded: &str, current: &str) -> Vec<String> {
     fn entries(text: &str) -> BTreeMap<&str, &str> {
-        // Editors add a byte order mark, and spaces at the end of a line.
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);
+        // Editors add spaces at the end of a line.
+        let lines = text.lines().map(str::trim_end);
         let lines =
             lines.filter(|line| !line.is_empty() && *line != "#" && !line.starts_with("# "));
         lines.map(|line| line.split_once(": ").unwrap_or((line, ""))).collect()

@@ -353,6 +353,15 @@ fn the_file_of_layouts_names_the_changed_field() {
     let edited = format!("\u{feff}{}", text.replace('\n', " \t\r\n"));
     std::fs::write(&path, edited).expect("written");
     check_layouts::<deployed::Worker>(&path).expect("an editor changes no layout");
+    std::fs::write(&path, text.replace('\n', "\r")).expect("written");
+    check_layouts::<deployed::Worker>(&path).expect("a line may end with CR alone");
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let marked = format!("\u{feff}{text}");
+        let utf_16 = Vec::from_iter(marked.encode_utf16().flat_map(order));
+        std::fs::write(&path, utf_16).expect("written");
+        check_layouts::<deployed::Worker>(&path).expect("PowerShell writes UTF-16");
+    }
+
     let changed = check_layouts::<other_request::Worker>(&path).expect_err("changed").to_string();
     let named: Vec<_> = changed.lines().filter(|line| line.starts_with("  ")).collect();
     assert_eq!(named, ["  worker.job request.readings[] was `f64`, and is `i64`"]);

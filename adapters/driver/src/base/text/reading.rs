@@ -1,6 +1,7 @@
 //! The tolerant reading of text files that people edit.
 //!
-//! Secrets, keyrings, certificates, member files and fault plans are all read by [`read`].
+//! Secrets, keyrings, certificates, member files, layouts files and fault plans are all read by
+//! [`read`].
 
 use std::borrow::Cow;
 use std::fs::File;
