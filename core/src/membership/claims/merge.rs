@@ -316,7 +316,7 @@ impl Claims {
         let members = self.cluster_size();
         let suspicion =
             Suspicion::new(life, record.id, accusers, members, inputs.config, inputs.now);
-        self.table.update(slot, inputs.rng, inputs.now, |record| record.state = State::Suspect);
+        self.table.update(slot, inputs.now, |record| record.state = State::Suspect);
         self.suspicions.start(slot, suspicion);
     }
 
@@ -365,7 +365,7 @@ impl Claims {
         let mut changed = Changed::default();
         let known = self.table.get(slot).rank();
         self.suspicions.cancel(slot);
-        self.table.update(slot, inputs.rng, inputs.now, |record| {
+        self.table.update(slot, inputs.now, |record| {
             record.incarnation = dead.incarnation;
             record.state = dead.state;
         });
@@ -433,7 +433,7 @@ impl Claims {
             has_other_metadata = *metadata != self.table.get(slot).metadata;
             self.table.set_addr(slot, details.addr);
         }
-        self.table.update(slot, inputs.rng, inputs.now, |record| {
+        self.table.update(slot, inputs.now, |record| {
             if let Some((details, metadata)) = newer {
                 record.details = details.incarnation;
                 record.versions = details.versions;

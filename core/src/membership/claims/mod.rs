@@ -321,7 +321,7 @@ impl Claims {
             versions: details.versions,
             since,
         };
-        let slot = self.table.insert(entry, inputs.rng);
+        let slot = self.table.insert(entry);
         changed.outcome = ClaimOutcome::Applied;
         if update.state == State::Suspect {
             self.begin_suspicion(inputs, slot, update);
@@ -357,7 +357,7 @@ impl Claims {
             return false;
         };
         self.suspicions.cancel(slot);
-        self.table.update(slot, inputs.rng, inputs.now, |record| record.state = State::Dead);
+        self.table.update(slot, inputs.now, |record| record.state = State::Dead);
         let death = Death::new(Cause::Silence, [self.table.local().id]);
         self.table.set_death(slot, Arc::new(death));
         changed.ended = Some(self.table.member(slot));

@@ -102,7 +102,7 @@ impl Claims {
     fn raise(&mut self, inputs: &mut ClaimInputs<'_>, claim: Rank, changed: &mut Changed) {
         let own = self.table.local().rank();
         match life_after(own, claim) {
-            Some((epoch, incarnation)) => self.table.update(LOCAL, inputs.rng, inputs.now, |own| {
+            Some((epoch, incarnation)) => self.table.update(LOCAL, inputs.now, |own| {
                 own.epoch = epoch;
                 own.incarnation = incarnation;
                 own.details = incarnation;
@@ -181,13 +181,13 @@ impl Claims {
     ) -> Changed {
         let mut changed = Changed::default();
         self.raise(inputs, claim, &mut changed);
-        self.table.update(LOCAL, inputs.rng, inputs.now, change);
+        self.table.update(LOCAL, inputs.now, change);
         changed
     }
 
     /// Marks the local node's own record as left, after a leave or an eviction (§4.9.8, §4.11).
     pub(crate) fn depart(&mut self, inputs: &mut ClaimInputs<'_>) {
-        self.table.update(LOCAL, inputs.rng, inputs.now, |record| record.state = State::Left);
+        self.table.update(LOCAL, inputs.now, |record| record.state = State::Left);
         self.table.set_own_death(None);
     }
 }

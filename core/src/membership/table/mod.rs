@@ -353,12 +353,12 @@ impl Table {
 
     /// Adds a new member, and returns its slot. The caller must have checked that the table is not
     /// full.
-    pub(crate) fn insert(&mut self, entry: Entry, rng: &mut Rng) -> Slot {
+    pub(crate) fn insert(&mut self, entry: Entry) -> Slot {
         let since = entry.since;
         let slot = self.place(entry);
         self.version += 1;
         self.get_mut(slot).changed = self.version;
-        self.enlist(slot, since, rng);
+        self.enlist(slot, since);
         slot
     }
 
@@ -396,13 +396,7 @@ impl Table {
     /// hash, and moves the member between the lists of live and gone members. Every change of an
     /// epoch, incarnation or state must go through this.
     #[inline]
-    pub(crate) fn update(
-        &mut self,
-        slot: Slot,
-        rng: &mut Rng,
-        now: Instant,
-        change: impl FnOnce(&mut Record),
-    ) {
+    pub(crate) fn update(&mut self, slot: Slot, now: Instant, change: impl FnOnce(&mut Record)) {
         let before = self.get(slot).state;
         // Take the old record out of the digest. Both paths below put the new one in, if it is
         // live.
@@ -421,7 +415,7 @@ impl Table {
             return;
         }
         self.delist(slot, before);
-        self.enlist(slot, Since::at(now), rng);
+        self.enlist(slot, Since::at(now));
     }
 
     /// Sets the time at which the member in `slot` died or left to `since`, as a peer has reported
@@ -456,7 +450,7 @@ impl Table {
 
     /// Adds `slot` to the lists for its member's current state, and to the table's hash if it is
     /// live. `since` is when a dead or left member went.
-    fn enlist(&mut self, slot: Slot, since: Since, rng: &mut Rng) {
+    fn enlist(&mut self, slot: Slot, since: Since) {
         let Self { ring, order, records, dead, .. } = self;
         let Some(state) = records[slot].as_ref().map(|record| record.state) else {
             return;
@@ -464,7 +458,7 @@ impl Table {
 
         match state {
             State::Alive | State::Suspect => {
-                ring.insert(slot, rng, |slot, at| set_at(records, slot, at));
+                ring.insert(slot, |slot, at| set_at(records, slot, at));
                 order.insert(slot);
             }
             State::Dead => {

@@ -30,7 +30,7 @@ impl Ring {
     }
 
     /// Appends `slot`, and calls `moved` with its index.
-    pub(crate) fn insert(&mut self, slot: Slot, rng: &mut Rng, mut moved: impl FnMut(Slot, u32)) {
+    pub(crate) fn insert(&mut self, slot: Slot, mut moved: impl FnMut(Slot, u32)) {
         let last = self.slots.len();
         // Grow by an eighth instead of doubling, to save memory.
         if last == self.slots.capacity() {
@@ -38,10 +38,6 @@ impl Ring {
         }
         self.slots.push(slot);
         moved(slot, position(last));
-
-        // The result is unused. Without this draw, every later one would change, and with them all
-        // recorded simulations.
-        rng.index(last + 1);
     }
 
     /// Removes the slot at index `at`. Calls `moved` with the new index of each slot that moves.

@@ -136,7 +136,7 @@ fn insert(table: &mut Table, model: &mut Model, rng: &mut Rng, now: Instant) {
         rtt: None,
         death: None,
     };
-    let slot = table.insert(fresh, rng);
+    let slot = table.insert(fresh);
     assert!(
         slot != LOCAL && model.others.values().all(|known| known.slot != slot),
         "{slot} is in use"
@@ -154,7 +154,7 @@ fn update(table: &mut Table, model: &mut Model, rng: &mut Rng, now: Instant) {
     let addr =
         if rng.below(2) == 0 { addr } else { SocketAddr::from((rng.below(9).to_le_bytes(), port)) };
     table.set_addr(known.slot, addr);
-    table.update(known.slot, rng, now, |record| {
+    table.update(known.slot, now, |record| {
         record.state = state;
         record.epoch = epoch;
     });
@@ -218,7 +218,7 @@ fn the_local_node_stays_out_of_every_order() {
     assert_eq!(table.random_live(&mut rng), None);
     let mut version = table.version();
     for state in [State::Suspect, State::Alive, State::Left] {
-        table.update(LOCAL, &mut rng, Instant::ZERO, |record| record.state = state);
+        table.update(LOCAL, Instant::ZERO, |record| record.state = state);
         assert_eq!((table.live_count(), table.dead_count(), table.tombstone_count()), (0, 0, 0));
         assert_eq!(table.digest(), &table.digest_from_scratch(), "{state}");
         assert!(table.version() > version, "a change of the local node is one of the view");
@@ -235,7 +235,7 @@ fn the_digest_is_of_what_is_known_and_not_of_its_history() {
         for &id in order {
             let fresh =
                 entry(NodeId::new(id), State::Alive, &mut Rng::new(id), Since::at(Instant::ZERO));
-            table.insert(fresh, &mut Rng::new(2));
+            table.insert(fresh);
         }
         table
     };
@@ -243,12 +243,11 @@ fn the_digest_is_of_what_is_known_and_not_of_its_history() {
     let mut table = insert_all(&[4, 2, 1, 3]);
     assert_eq!(table.digest(), &base);
     let slot = table.find(NodeId::new(2)).unwrap();
-    let mut rng = Rng::new(3);
     let mut digest_after = |change: &dyn Fn(&mut Record)| {
         let before = table.get(slot).clone();
-        table.update(slot, &mut rng, Instant::ZERO, change);
+        table.update(slot, Instant::ZERO, change);
         let digest = *table.digest();
-        table.update(slot, &mut rng, Instant::ZERO, |record| {
+        table.update(slot, Instant::ZERO, |record| {
             record.state = before.state;
             record.epoch = before.epoch;
             record.incarnation = before.incarnation;
@@ -292,17 +291,14 @@ fn a_full_table_says_so() {
     let mut table = new_table(&mut rng);
     for id in 1..MEMBERS_MAX as u64 {
         assert!(!table.is_full());
-        table.insert(
-            entry(NodeId::new(id), State::Left, &mut rng, Since::at(Instant::ZERO)),
-            &mut rng,
-        );
+        table.insert(entry(NodeId::new(id), State::Left, &mut rng, Since::at(Instant::ZERO)));
     }
     assert!(table.is_full());
     let (_, slot) = table.oldest_tombstone().unwrap();
     table.forget(slot);
     assert!(!table.is_full());
-    let again = table
-        .insert(entry(NodeId::new(0), State::Alive, &mut rng, Since::at(Instant::ZERO)), &mut rng);
+    let again =
+        table.insert(entry(NodeId::new(0), State::Alive, &mut rng, Since::at(Instant::ZERO)));
     assert_eq!(again, slot, "slots are used again, so memory is bounded");
     assert_eq!(table.get(again).rumor, NOWHERE, "nothing of the last one is left");
 }
@@ -342,7 +338,7 @@ fn a_member_that_moves_has_another_round_trip() {
         let since = Since::at(Instant::ZERO);
         let addr: SocketAddr = before.parse().unwrap();
         let member = Entry { addr, ..entry(NodeId::new(7), State::Alive, &mut rng, since) };
-        let slot = table.insert(member, &mut rng);
+        let slot = table.insert(member);
         table.observe_round_trip(slot, Duration::from_millis(5), Instant::ZERO);
         table.set_addr(slot, addr);
         assert!(table.member(slot).rtt.is_some(), "{before}");

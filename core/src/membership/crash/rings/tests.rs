@@ -37,7 +37,7 @@ fn drawn(rng: &mut Rng) -> Table {
     let mut table = Table::new(entry(rng, State::Alive));
     for _ in 0..members {
         let state = [State::Alive, State::Alive, State::Suspect, State::Dead][rng.index(4)];
-        table.insert(entry(rng, state), rng);
+        table.insert(entry(rng, state));
     }
     table
 }

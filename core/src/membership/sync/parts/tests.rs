@@ -11,12 +11,10 @@ use crate::membership::table::Entry;
 use crate::membership::types::member::Rank;
 use crate::membership::types::since::Since;
 use crate::membership::{Metadata, State};
-use crate::rng::Rng;
 use crate::time::Instant;
 
 /// A table of the members `ids`, those of `renewed` in a later incarnation.
 fn table(ids: core::ops::Range<u64>, renewed: &[u64]) -> Table {
-    let mut rng = Rng::new(1);
     let entry = |id: u64| {
         let incarnation = Incarnation::new(u32::from(renewed.contains(&id)));
         Entry {
@@ -31,7 +29,7 @@ fn table(ids: core::ops::Range<u64>, renewed: &[u64]) -> Table {
     };
     let mut table = Table::new(entry(0));
     for id in ids {
-        table.insert(entry(id), &mut rng);
+        table.insert(entry(id));
     }
     table
 }

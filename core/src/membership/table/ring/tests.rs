@@ -14,17 +14,17 @@ struct Watched {
 }
 
 impl Watched {
-    fn with(len: Slot, rng: &mut Rng) -> Self {
+    fn with(len: Slot) -> Self {
         let mut watched = Self::default();
         for slot in 0..len {
-            watched.insert(slot, rng);
+            watched.insert(slot);
         }
         watched
     }
 
-    fn insert(&mut self, slot: Slot, rng: &mut Rng) {
+    fn insert(&mut self, slot: Slot) {
         let Self { ring, positions } = self;
-        ring.insert(slot, rng, |slot, at| _ = positions.insert(slot, at));
+        ring.insert(slot, |slot, at| _ = positions.insert(slot, at));
         assert!(positions.contains_key(&slot), "the new slot's position is reported");
         self.check();
     }
@@ -64,7 +64,7 @@ fn an_empty_ring_has_nobody_to_draw() {
     let mut watched = Watched::default();
     assert_eq!(watched.ring.random(&mut rng), None);
 
-    watched.insert(7, &mut rng);
+    watched.insert(7);
     assert_eq!(watched.ring.random(&mut rng), Some(7));
 
     watched.remove(7);
@@ -74,10 +74,10 @@ fn an_empty_ring_has_nobody_to_draw() {
 #[test]
 fn churn_loses_nobody_and_reports_each_move() {
     let mut rng = Rng::new(5);
-    let mut watched = Watched::with(20, &mut rng);
+    let mut watched = Watched::with(20);
     for fresh in 100..1_000 {
         if rng.below(2) == 0 {
-            watched.insert(fresh, &mut rng);
+            watched.insert(fresh);
         } else if let Some(gone) = watched.random_member(&mut rng) {
             watched.remove(gone);
         }
@@ -90,7 +90,7 @@ fn churn_loses_nobody_and_reports_each_move() {
 #[test]
 fn random_draws_everybody_alike() {
     let mut rng = Rng::new(8);
-    let watched = Watched::with(5, &mut rng);
+    let watched = Watched::with(5);
     let mut counts = [0u32; 5];
     for _ in 0..10_000 {
         counts[watched.ring.random(&mut rng).unwrap() as usize] += 1;
