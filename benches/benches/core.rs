@@ -58,7 +58,7 @@ fn connections(harness: &mut Harness) -> Table {
     );
     for size in [32, 1_024] {
         let body = body(size);
-        let mut sending = Pair::with_channels();
+        let mut sending = Pair::open();
         let out = Entrant::new(Role::Chinwag, "frame out", || {
             sending.out.clear();
             sending.dialer.try_one_way(NOW, request(&body)).expect("the queue is empty");

@@ -292,7 +292,7 @@ fn updates(make: Make, count: u64, is_new: bool) {
 }
 
 fn frames_out(size: u64, count: u64) {
-    let (mut pair, body) = (Pair::with_channels(), body(size));
+    let (mut pair, body) = (Pair::open(), body(size));
     for _ in 0..count {
         pair.out.clear();
         pair.dialer.try_one_way(NOW, request(&body)).expect("there is room");

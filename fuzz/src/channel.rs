@@ -1,10 +1,10 @@
 //! Target `channel`: one-way messages over real connections that stall, overlap and break
 //! (`docs/protocol.md` §5.6).
 //!
-//! One sender has two channels to one receiver, which may be a release without channels. A message
-//! *begins* when its handler starts. No message may begin twice or out of order. One that never
-//! begins must be reported as lost, and each loss needs a cause. After the faults, all queues must
-//! drain. Some inputs garble the receiver's bytes, and then the sender only has to survive.
+//! One sender has two channels to one receiver. A message *begins* when its handler starts. No
+//! message may begin twice or out of order. One that never begins must be reported as lost, and each
+//! loss needs a cause. After the faults, all queues must drain. Some inputs garble the receiver's
+//! bytes, and then the sender only has to survive.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -74,7 +74,6 @@ struct Mailbox {
 struct World {
     now: Now,
     config: Arc<Config>,
-    has_channels: bool,
     is_garbled: bool,
     wires: Vec<Wire>,
     sending_ends: [SendingEnd; 2],
@@ -89,7 +88,7 @@ struct World {
 pub fn run(data: &[u8]) -> Reached {
     let mut input = Input::new(data);
     let kind = input.below(8);
-    let mut world = World::new(kind != 1, kind == 2);
+    let mut world = World::new(kind == 2);
     let has_faults = kind >= 6;
     for _ in 0..STEPS_MAX {
         if input.is_empty() {
@@ -105,7 +104,7 @@ pub fn run(data: &[u8]) -> Reached {
 }
 
 impl World {
-    fn new(has_channels: bool, is_garbled: bool) -> Self {
+    fn new(is_garbled: bool) -> Self {
         let config = Arc::new(Config {
             message_len_max: 128 << 10,
             request_budget: 512 << 10,
@@ -122,7 +121,6 @@ impl World {
         };
         Self {
             now: Now { mono: Instant::ZERO, wall: WallTime::from_nanos(1 << 60) },
-            has_channels,
             is_garbled,
             wires: Vec::new(),
             sending_ends: MAILBOXES.map(sending),
@@ -149,7 +147,7 @@ impl World {
             (13, _) if has_faults && input.below(8) == 0 => self.give_up(which),
             (14, _) if has_faults && input.below(8) == 0 => self.forget(),
             (15, Some(wire)) if input.bit() => match input.below(3) {
-                0 if which == 1 && self.has_channels => {
+                0 if which == 1 => {
                     self.wires[wire].receiver.machine.go_away(self.now);
                 }
                 how => self.end(wire, how),
@@ -263,10 +261,8 @@ impl World {
     fn dial(&mut self) {
         let mut sender = End::new(self.now, &self.config, 1, Side::Dialer);
         let mut receiver = End::new(self.now, &self.config, 2, Side::Acceptor);
-        sender.machine.offer_channels(1);
-        if self.has_channels {
-            receiver.machine.offer_channels(2);
-        }
+        sender.machine.carry_channels(1);
+        receiver.machine.carry_channels(2);
         self.wires.push(Wire { sender, receiver, mailboxes: BTreeSet::new() });
     }
 
@@ -279,7 +275,6 @@ impl World {
             1 => sender.machine.handle_closed(self.now),
             _ => receiver.machine.handle_closed(self.now),
         }
-        self.may_lose |= how > 0 && !self.has_channels;
     }
 
     fn pass(&mut self, time: Duration) {
@@ -316,14 +311,8 @@ impl World {
                 (Event::Connected(_), Some(origin)) => {
                     machine.name_record(self.records.connect(origin));
                 }
-                (Event::OneWay { method_id, body, .. }, _) if !self.has_channels => {
-                    let name = machine.method(method_id).expect("it was named");
-                    let which = usize::from(name.service == "own");
-                    machine.settle_one_ways(now, 1, 0);
-                    self.note_begun(which, &body);
-                }
                 (Event::OneWay { body, .. }, _) => {
-                    let label = labels.pop_front().flatten().expect("each has a label");
+                    let label = labels.pop_front().expect("each has a label");
                     self.arrive(at, label, body, has_room);
                 }
                 _ => {}
@@ -370,9 +359,7 @@ impl World {
     fn note_begun(&mut self, which: usize, body: &[u8]) {
         let number = u64::from_le_bytes(*body.first_chunk().expect("it has a number"));
         let last = self.begun[which].last().copied();
-        // A receiver without channels may still get bytes of a connection that its sender gave up.
-        let is_ordered = last < Some(number) || !self.has_channels && self.may_lose;
-        assert!(is_ordered, "{number} begins after {last:?}");
+        assert!(last < Some(number), "{number} begins after {last:?}");
         assert!(self.begun[which].insert(number), "{number} begins twice");
         self.reached.begun += 1;
     }

@@ -5,7 +5,7 @@
 //! end once. Its memory must stay within `docs/protocol.md` §5.7.7, whatever the application
 //! retains.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -123,6 +123,7 @@ impl Story {
         if !input.u8().is_multiple_of(8) {
             story.say(hello(&Greeting::default()));
             story.say(intern(0, "echo", "say"));
+            story.say(token());
         }
         story
     }
@@ -267,9 +268,11 @@ impl Story {
     }
 
     fn take_events(&mut self) {
+        self.end.machine.take_labels(&mut VecDeque::new());
         while let Some(event) = self.end.event() {
             assert!(!self.is_closed, "§5.9.4: Closed is the last event, not {event:?}");
             match event {
+                Event::Connected(_) => self.end.name_record(),
                 Event::Request { id, body, .. } => {
                     let before = self.inbound.insert(id, body);
                     assert!(before.is_none(), "§5.4: an id of the peer's calls is given out once");
@@ -324,6 +327,11 @@ impl Story {
         assert_eq!(self.begun, self.ended, "§5.4.2: every call has ended once");
         assert_eq!(self.end.machine.poll_timeout(), None, "nothing is due after the end");
     }
+}
+
+/// Encodes a `Room` frame with the token that this side's one-way messages wait for.
+fn token() -> Vec<u8> {
+    frame(Head { kind: 19, ..Head::default() }, &[], &[0; 32])
 }
 
 fn head(input: &mut Input<'_>) -> Head {

@@ -19,8 +19,8 @@ use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::rpc::channel::Message;
 use chinwag_core::rng::Rng;
 use chinwag_core::rpc::{
-    Budget, Code, Config, Connection, Fingerprint, Headers, MethodName, Priority, Request, Shape,
-    Sharing, Status,
+    Budget, Code, Config, Connection, Event, Fingerprint, Headers, MethodName, Priority, Request,
+    Shape, Sharing, Status,
 };
 use chinwag_core::time::Now;
 
@@ -312,10 +312,7 @@ impl Story {
         for held in side.ledger.take_held(count) {
             side.end.act(|machine| machine.release(now, held));
         }
-        let begun = side.ledger.take_unsettled(count);
-        if begun > 0 {
-            side.end.act(|machine| machine.settle_one_ways(now, begun, 0));
-        }
+        side.mail.settle(now, &mut side.end, count);
     }
 
     fn pass(&mut self, by: Duration) {
@@ -342,6 +339,11 @@ impl Story {
     fn hear(&mut self, at: usize) {
         let side = &mut self.sides[at];
         while let Some(event) = side.end.event() {
+            match event {
+                Event::Connected(_) => side.end.name_record(),
+                Event::OneWay { .. } if !side.mail.take(self.now, &mut side.end) => continue,
+                _ => {}
+            }
             side.ledger.hear(event);
         }
         side.ledger.forget_ended_streams();

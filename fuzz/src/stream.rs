@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::rpc::archive_format;
+use chinwag_core::__driver::rpc::channel::Records;
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, Fence, NodeId};
 use chinwag_core::rpc::{
@@ -70,8 +72,17 @@ impl End {
             addr: home(id),
             is_guest: false,
         };
-        let (machine, receiver) = Connection::new(side, Arc::new(config), hello, clock, start());
+        let (mut machine, receiver) =
+            Connection::new(side, Arc::new(config), hello, clock, start());
+        machine.carry_channels(NONCE);
         Self { machine, receiver: Some(receiver), was_open: false }
+    }
+
+    /// Sends the token that the peer's one-way messages wait for. Call it on `Event::Connected`.
+    pub fn name_record(&mut self) {
+        let Some(origin) = self.machine.origin() else { return };
+        let token = Records::<()>::new(&Config::default(), 0).connect(origin);
+        self.machine.name_record(token);
     }
 
     /// Runs `act` on the connection, and then drops its discarded buffers. Panics if `act` itself
@@ -166,8 +177,11 @@ pub fn later(now: Now, by: Duration) -> Now {
     Now { mono: now.mono + by, wall: now.wall + by }
 }
 
+/// The nonce in the hello of every node.
+const NONCE: u64 = 7;
+
 /// The flags without which a hello is refused (§5.1.4).
-const REQUIRED_FLAGS: u32 = 2 | 8;
+const REQUIRED_FLAGS: u32 = 2 | 4 | 8;
 
 /// The fields of a hello that an input can vary (§5.1.2).
 #[derive(Clone, Copy, Debug)]
@@ -204,6 +218,7 @@ pub fn hello(greeting: &Greeting) -> Vec<u8> {
         payload.extend_from_slice(&limit.to_le_bytes());
     }
     payload.extend_from_slice(CLUSTER.as_bytes());
+    payload.extend_from_slice(&NONCE.to_le_bytes());
     let mut out = b"\xc7hinwag\n".to_vec();
     out.extend_from_slice(&u32::try_from(payload.len()).expect("a short hello").to_le_bytes());
     out.extend_from_slice(&[0; 4]);

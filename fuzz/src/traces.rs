@@ -174,6 +174,9 @@ fn talk(ends: &mut [End; 2], said: &mut [Vec<u8>; 2]) {
             moved += bytes.len();
             said[at].extend(bytes);
             while let Some(event) = ends[1 - at].event() {
+                if matches!(event, Event::Connected(_)) {
+                    ends[1 - at].name_record();
+                }
                 answer(&mut ends[1 - at].machine, event);
             }
         }

@@ -49,7 +49,7 @@ fn the_batches_of_a_guest_do_not_stall_in_a_restart() {
     let cases = [
         case("the error of `check`", [0], Refusal::OfCheck),
         case("the default", [1], Refusal::Default),
-        case("the default of an old node", [2], Refusal::DefaultOfOldNode),
+        case("the default, and no hints", [2], Refusal::DefaultWithoutHints),
     ];
     check_cases(0..3, &cases, |world, refusal| async move {
         let cluster = Cluster::start(&world, refusal).await;

@@ -22,8 +22,8 @@ pub(crate) struct HitAll(pub(crate) Vec<String>);
 pub(crate) enum Refusal {
     OfCheck,
     Default,
-    /// The default, from a node that lacks the method `hints`, as on release 0.1.12.
-    DefaultOfOldNode,
+    /// The default, from a node that also refuses the method `hints`.
+    DefaultWithoutHints,
 }
 
 /// The runs on all nodes.
@@ -73,11 +73,11 @@ impl Hits {
     }
 }
 
-struct LacksHints;
+struct RefusesHints;
 
-impl Interceptor for LacksHints {
+impl Interceptor for RefusesHints {
     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
-        if call.method() == "hints" { Err(Status::new(Code::UnknownMethod, "")) } else { Ok(()) }
+        if call.method() == "hints" { Err(Status::new(Code::Overloaded, "")) } else { Ok(()) }
     }
 }
 
@@ -117,8 +117,8 @@ async fn serve(
     refusal: Refusal,
     ledger: Arc<Mutex<Ledger>>,
 ) -> Result<Slots, Box<dyn Error>> {
-    if refusal == Refusal::DefaultOfOldNode {
-        node.add_interceptor(Role::Inbound, LacksHints);
+    if refusal == Refusal::DefaultWithoutHints {
+        node.add_interceptor(Role::Inbound, RefusesHints);
     }
     let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
     let slots = leases.spread("hits", SLOTS)?;

@@ -42,8 +42,8 @@ fn each_old_peer_is_refused_and_named_once_a_minute() {
         let nodes = world.cluster(3, |_: &Node| Ok::<_, String>(())).await;
 
         for _ in 0..3 {
-            assert!(!is_served(&world, 1, &nodes[0], 1 | 2).await);
-            assert!(!is_served(&world, 2, &nodes[0], 1 | 8).await);
+            assert!(!is_served(&world, 1, &nodes[0], 1 | 2 | 4).await);
+            assert!(!is_served(&world, 2, &nodes[0], 1 | 4 | 8).await);
         }
         let warnings = log.take("too old");
         assert_eq!(warnings.len(), 2, "{warnings:?}");
@@ -56,6 +56,7 @@ fn each_old_peer_is_refused_and_named_once_a_minute() {
         assert!(!is_served(&world, 1, &nodes[0], 1).await);
         assert_eq!(log.take("2 more since the last warning").len(), 1);
 
-        assert!(is_served(&world, 1, &nodes[0], 1 | 2 | 8).await, "channels are optional");
+        assert!(!is_served(&world, 1, &nodes[0], 1 | 2 | 8).await, "channels are required");
+        assert!(is_served(&world, 1, &nodes[0], 1 | 2 | 4 | 8).await);
     });
 }

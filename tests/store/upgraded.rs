@@ -23,10 +23,23 @@ use crate::deployment::{Deployment, End, Shape};
 use crate::keeping::{purges, purging_soon};
 use crate::uneven::Uneven;
 
-/// The releases that have a folder `forgotten`.
-const RELEASES: [&str; 13] = [
-    "f4f2c7d", "f48584e1", "344bef83", "b9e977b3", "c5a69bc1", "bfe90230", "cf7fada8", "8102d770",
-    "7cbe2b11", "932c2604", "999ba6f9", "89a30c8b", "75c9c8e8",
+/// The folders of releases that have a folder `forgotten`.
+const RELEASES: [&str; 15] = [
+    "f4f2c7d",
+    "f48584e1",
+    "344bef83",
+    "b9e977b3",
+    "c5a69bc1",
+    "bfe90230",
+    "cf7fada8",
+    "8102d770",
+    "7cbe2b11",
+    "932c2604",
+    "999ba6f9",
+    "89a30c8b",
+    "75c9c8e8",
+    "2667ce1b",
+    "2667ce1b/migrated",
 ];
 
 const MARKS: [&str; 5] = ["roster", "v1.roster", "v1.join", "v1.keepers", "v1.vetted"];

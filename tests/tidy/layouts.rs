@@ -18,25 +18,15 @@ const FILES: [(&str, &str); 8] = [
     ("topics", "extensions/share/src/topics/service.layouts"),
 ];
 
-/// Methods that the release serves, but calls only on members that are now refused as too old.
-const UNCALLED: [&str; 2] = ["chinwag.leases.offer", "chinwag.leases.vote"];
-
-fn is_uncalled(line: &str) -> bool {
-    let (method, _) = line.split_once(':').unwrap_or_default();
-    let (name, _) = method.split_once(" re").unwrap_or((method, ""));
-    UNCALLED.contains(&name)
-}
-
 #[test]
 fn services_keep_the_layouts_of_the_release() {
     let mut complaints = Vec::new();
     for (name, file) in FILES {
-        let released = read(&root().join(format!("tests/golden/75c9c8e8/layouts/{name}.layouts")));
+        let released = read(&root().join(format!("tests/golden/2667ce1b/layouts/{name}.layouts")));
         assert!(released.contains(": fingerprint "), "the copy of {name} lists no method");
 
         let present = read(&root().join(file));
-        let needed = released.lines().filter(|line| !is_uncalled(line));
-        let lost = needed.filter(|line| !present.lines().any(|it| it == *line));
+        let lost = released.lines().filter(|line| !present.lines().any(|it| it == *line));
         complaints.extend(lost.map(|line| format!("{file} has lost `{line}`")));
     }
     assert_none(&complaints);

@@ -27,10 +27,7 @@ pub(super) fn add_method(folder: &Path, others: &Build, server: &Build) -> Outco
     cluster.command(&[2], "add-method")?;
     for (id, caller) in [(1, others), (2, server)] {
         cluster.command(&[id], "find-method")?;
-        // Up to 0.1.12, a caller moves a key to any member that has the method.
-        if caller.name == "tree" {
-            cluster.command(&[id], "keep-keys")?;
-        }
+        cluster.command(&[id], "keep-keys")?;
         println!(
             "a member and a guest ({}) call a late method ({}), with and without a key",
             caller.name, server.name

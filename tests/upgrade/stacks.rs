@@ -1,5 +1,4 @@
-//! A node sends one-way messages to a `Stack` of the other build (`process/stack.rs`). A `Stack` of
-//! 0.1.12 offers no channels, so it acknowledges them by count.
+//! A node sends one-way messages to a `Stack` of the other build (`process/stack.rs`).
 
 use std::path::Path;
 

@@ -54,21 +54,8 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// Opens both sides of a connection.
+    /// Opens both sides of a connection. The dialler may send one-way messages.
     pub fn open() -> Self {
-        Self::greet(|_| {})
-    }
-
-    /// Opens a connection with channels, whose dialler needs no receipts to go on sending.
-    pub fn with_channels() -> Self {
-        let mut pair = Self::greet(|connection| connection.offer_channels(1));
-        let origin = pair.acceptor.origin().expect("the hello is accepted");
-        pair.acceptor.name_record(Records::<()>::new(&Config::default(), 0).connect(origin));
-        pair.carry_back();
-        pair
-    }
-
-    fn greet(prepare: fn(&mut Connection)) -> Self {
         let connection = |side, id| {
             let addr = "127.0.0.1:7000".parse().expect("an address");
             let hello = Hello {
@@ -85,8 +72,8 @@ impl Pair {
         let (acceptor, acceptor_reads) = connection(Side::Acceptor, 2);
         let mut pair =
             Self { dialer, dialer_reads, acceptor, acceptor_reads, out: Transmit::new() };
-        prepare(&mut pair.dialer);
-        prepare(&mut pair.acceptor);
+        pair.dialer.carry_channels(1);
+        pair.acceptor.carry_channels(2);
         pair.carry_out();
         pair.carry_back();
         assert!(
@@ -94,6 +81,10 @@ impl Pair {
             "the hellos are accepted"
         );
         assert!(matches!(pair.acceptor.poll_event(), Some(Event::Connected(_))), "on both sides");
+
+        let origin = pair.acceptor.origin().expect("the hello is accepted");
+        pair.acceptor.name_record(Records::<()>::new(&Config::default(), 0).connect(origin));
+        pair.carry_back();
         pair
     }
 

@@ -70,12 +70,11 @@ forward! {
         fn outlast_dials(self: &mut Self, now: Now, call: CallId);
         fn fail_with_dials(self: &mut Self, call: CallId);
         fn was_established(self: &Self) -> bool;
-        fn offer_channels(self: &mut Self, nonce: u64);
-        fn has_channels(self: &Self) -> bool;
+        fn carry_channels(self: &mut Self, nonce: u64);
         fn has_one_ways(self: &Self) -> bool;
         fn origin(self: &Self) -> Option<Origin>;
         fn name_record(self: &mut Self, token: Token);
-        fn take_labels(self: &mut Self, labels: &mut VecDeque<Option<Label>>);
+        fn take_labels(self: &mut Self, labels: &mut VecDeque<Label>);
         fn send_receipt(self: &mut Self, now: Now, mailbox: MailboxId, receipt: Receipt);
         fn poll_channels(self: &mut Self, now: Now) -> bool;
         fn has_blocked_channels(self: &Self) -> bool;

@@ -76,8 +76,6 @@
 //!                 }
 //!                 // Without this, the peer runs out of credit.
 //!                 rpc::Event::Chunk { held, .. } => machine.release(now, held),
-//!                 // Without this, the peer's `flush` never ends. This driver drops the message.
-//!                 rpc::Event::OneWay { .. } => machine.settle_one_ways(now, 0, 1),
 //!                 _ => {}
 //!             }
 //!         }

@@ -1,8 +1,5 @@
 //! Replays a recorded conversation that contains each kind of frame. Each end runs this build's
-//! code, and reads the bytes that the other end wrote in the recorded release.
-//!
-//! A recorded hello may lack a flag that a peer now needs. It is tested as refused, and gets that
-//! flag for the replay, in which the bytes that depend on the flag are not compared.
+//! code, and reads the bytes that the other end wrote in the last release.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -28,29 +25,10 @@ use crate::time::Now;
 
 /// The kind of frame that grants credit. When it is sent is the sender's choice.
 const CREDIT: u8 = 18;
-/// The kind of frame that reports released budget and settled one-way messages.
-const ROOM: u8 = 19;
-/// The kind of frame of a one-way message.
-const ONE_WAY: u8 = 2;
 /// The flag of a message whose body follows in further frames.
 const IN_FRAGMENTS: u8 = 0x10;
-/// The kinds of frame that carry a stamp only for a peer with [`READS_STREAM_STAMPS`].
-const STREAM_KINDS: [u8; 2] = [4, 16];
-/// The kinds of frame whose extension begins with a stamp.
-const STAMPED_KINDS: [u8; 3] = [1, 3, 2];
-
-/// The positions of the flags and of `stream_reserve_max` in a hello.
-const FLAGS_AT: usize = 16 + 68;
-const RESERVE_AT: usize = 16 + 76;
-/// The flag of a hello whose sender reports its room.
-const REPORTS_ROOM: u8 = 2;
-/// The flag of a hello that offers channels, and has a nonce after the name.
-const HAS_CHANNELS: u8 = 4;
-/// The flag of a hello whose sender reads the stamps of chunks and cancels.
-const READS_STREAM_STAMPS: u8 = 8;
-/// The hello flags that released versions know. Others are masked out before the comparison.
-const HELLO_FLAGS: u8 = 1 | REPORTS_ROOM | HAS_CHANNELS | READS_STREAM_STAMPS;
-const STREAM_RESERVE_MAX: u32 = 4 << 20;
+/// The hello flags that the last release knows. Others are masked out before the comparison.
+const HELLO_FLAGS: u8 = 0b1111;
 
 const PARTS: [CallPart; 5] =
     [CallPart::Request, CallPart::Reply, CallPart::In, CallPart::Out, CallPart::Error];
@@ -72,7 +50,7 @@ impl End {
             headers_len_max: 4_096,
             methods_max: 100,
             request_budget: 8 << 20,
-            stream_reserve_max: STREAM_RESERVE_MAX,
+            stream_reserve_max: 4 << 20,
             response_window: 1 << 20,
             fragment_len: 16 * 1024,
             keepalive_idle: Duration::from_secs(30),
@@ -195,8 +173,7 @@ fn fixed_parts(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut parts = Vec::new();
     if bytes.starts_with(&MAGIC) {
         let hello = &bytes[16..];
-        let nonce_len = if hello[68] & HAS_CHANNELS == 0 { 0 } else { 8 };
-        let rest = &hello[72..80 + CLUSTER.len() + nonce_len];
+        let rest = &hello[72..80 + CLUSTER.len() + size_of::<u64>()];
         parts.push([&hello[..68], &[hello[68] & HELLO_FLAGS], rest].concat());
         bytes = &hello[padded(number(&bytes[8..12]))..];
     }
@@ -212,39 +189,8 @@ fn fixed_parts(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     parts
 }
 
-/// Removes from `parts` what would differ from a recording whose hellos have only these `flags`.
-fn without_newer(mut parts: Vec<Vec<u8>>, flags: u8) -> Vec<Vec<u8>> {
-    if flags & REPORTS_ROOM == 0 {
-        parts.retain(|frame| frame[8] != ROOM);
-    }
-    if flags & READS_STREAM_STAMPS == 0 {
-        parts.retain(|frame| !STREAM_KINDS.contains(&frame[8]));
-        // Those frames now tick the clock, which changes the later stamps.
-        for frame in parts.iter_mut().filter(|frame| STAMPED_KINDS.contains(&frame[8])) {
-            frame[16..24].fill(0);
-        }
-    }
-    parts
-}
-
-/// Removes the timeouts from the recorded one-way messages among `parts`, since none is sent.
-fn without_one_way_timeouts(mut parts: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
-    for frame in parts.iter_mut().filter(|frame| frame[8] == ONE_WAY) {
-        frame[24..32].fill(0xff);
-    }
-    parts
-}
-
-/// Gives a recorded `hello` the flags that a peer needs.
-fn add_required_flags(hello: &mut [u8]) {
-    hello[FLAGS_AT] |= REPORTS_ROOM | READS_STREAM_STAMPS;
-    hello[RESERVE_AT..][..4].copy_from_slice(&STREAM_RESERVE_MAX.to_le_bytes());
-}
-
 struct Conversation {
     golden: Golden,
-    /// The flags of the last recorded hello.
-    flags: u8,
     caller: End,
     callee: End,
     now: Now,
@@ -253,38 +199,44 @@ struct Conversation {
 }
 
 impl Conversation {
-    fn new(file: &'static str) -> Self {
-        Self {
-            golden: Golden::open(file),
-            flags: 0,
+    /// Returns a conversation whose ends have exchanged their hellos and the tokens of their records.
+    fn greeted() -> Self {
+        let mut talk = Self {
+            golden: Golden::open("2667ce1b/frames.txt"),
             caller: End::new(Side::Dialer, 1),
             callee: End::new(Side::Acceptor, 2),
             now: START,
             kinds: BTreeSet::new(),
-        }
+        };
+        talk.caller.machine.carry_channels(0x1112_1314_1516_1718);
+        talk.callee.machine.carry_channels(0x2122_2324_2526_2728);
+        talk.step("hello");
+
+        let origin = talk.callee.machine.origin().expect("the hello has arrived");
+        assert_eq!(origin.nonce, 0x1112_1314_1516_1718);
+        talk.callee.machine.name_record(Token(0x3132_3334_3536_3738));
+        talk.caller.machine.name_record(Token(0x4142_4344_4546_4748));
+        talk.step("record");
+        talk
     }
 
     /// Checks each side's output against the recording, feeds the recorded bytes to the other side,
     /// and checks that side's events. Runs two rounds, to cover frames that are answered
     /// automatically.
     fn step(&mut self, name: &str) {
-        let Self { golden, flags, caller, callee, now, kinds } = self;
+        let Self { golden, caller, callee, now, kinds } = self;
         let mut from = caller;
         let mut to = callee;
         for (turn, writer) in [(1, "caller"), (1, "callee"), (2, "caller"), (2, "callee")] {
             let name = format!("{name} {turn}, {writer}");
             let written = from.write(*now);
-            let mut recorded = golden.bytes(&format!("{name} wrote"));
-            if recorded.starts_with(&MAGIC) {
-                *flags = recorded[FLAGS_AT];
-                add_required_flags(&mut recorded);
-                assert_eq!(fixed_parts(&written), fixed_parts(&recorded), "the {name}");
-            } else {
-                let parts = without_one_way_timeouts(fixed_parts(&recorded));
+            let recorded = golden.bytes(&format!("{name} wrote"));
+            let parts = fixed_parts(&recorded);
+            if !recorded.starts_with(&MAGIC) {
                 kinds.extend(parts.iter().map(|frame| frame[8]));
-                let written = without_newer(fixed_parts(&written), *flags);
-                assert_eq!(written, without_newer(parts, *flags), "what the {name} wrote");
             }
+            assert_eq!(fixed_parts(&written), parts, "what the {name} wrote");
+
             to.read(*now, &recorded);
             golden.assert(&format!("{name} caused"), to.events(*now));
             (from, to) = (to, from);
@@ -363,64 +315,32 @@ fn a_stream(talk: &mut Conversation) {
     talk.step("end of the stream");
 }
 
-#[test]
-fn each_kind_of_frame() {
-    let mut talk = Conversation::new("f48584e1/frames.txt");
-    talk.step("hello");
-    unary_calls(&mut talk);
-    a_stream(&mut talk);
-    talk.caller.machine.try_one_way(START, request(b"thanks")).expect("taken");
-    talk.callee.machine.gossip(START, b"news").expect("taken");
-    talk.step("one-way and gossip");
-    // The recording has no report, so the one that settles the message passes directly.
-    talk.callee.machine.settle_one_ways(START, 1, 0);
-    let report = talk.callee.write(START);
-    talk.caller.read(START, &report);
-    talk.now = after(31);
-    talk.caller.machine.handle_timeout(talk.now);
-    talk.step("ping");
-    talk.callee.machine.go_away(talk.now);
-    talk.step("go-away");
-    assert_eq!(talk.kinds, (1..=9).chain([16, 17]).collect());
-}
-
-#[test]
-fn layout_hashes_and_reports_of_room() {
-    let mut talk = Conversation::new("344bef83/frames.txt");
-    talk.step("hello");
-
+fn a_call_with_layout_hashes(talk: &mut Conversation) {
     let layouts = PARTS.into_iter().fold(LayoutHashes::NONE, |layouts, part| {
         layouts.with(part, LayoutHash::from_bytes(&[part as u8, 2, 3, 4]).expect("not zero"))
     });
-    let large = request(&[b'a'; 40_000]);
-    let large = Request { fingerprint: large.fingerprint.with_layouts(layouts), ..large };
-    talk.caller.machine.request(START, large).expect("taken");
-    talk.step("large call");
-    talk.answer(Ok(b"sold".into()));
-    talk.step("answer");
+    let plain = request(b"a book");
+    let fingerprint = plain.fingerprint.with_layouts(layouts);
+    let checked = Request { method: "reserve", fingerprint, ..plain };
 
-    for _ in 0..3 {
-        talk.caller.machine.try_one_way(START, request(b"thanks")).expect("taken");
-    }
-    talk.step("one-way");
-    talk.callee.machine.settle_one_ways(START, 2, 1);
-    talk.step("two begun, one dropped");
-    let receipt = talk.caller.machine.channels.take_receipt(MailboxId::SHARED);
-    assert_eq!((receipt.settled, receipt.refused_count), (3, 1));
-    assert!(talk.kinds.contains(&ROOM));
+    talk.caller.machine.request(START, checked).expect("taken");
+    talk.step("checked call");
+    talk.answer(Ok(b"reserved".into()));
+    talk.step("checked answer");
 }
 
-#[test]
-fn numbered_messages_and_their_receipts() {
-    let mut talk = Conversation::new("b9e977b3/frames.txt");
-    talk.caller.machine.offer_channels(0x1112_1314_1516_1718);
-    talk.callee.machine.offer_channels(0x2122_2324_2526_2728);
-    talk.step("hello");
-    let origin = talk.callee.machine.origin().expect("the hello has arrived");
-    assert_eq!(origin.nonce, 0x1112_1314_1516_1718);
-    talk.callee.machine.name_record(Token(0x3132_3334_3536_3738));
-    talk.step("record");
+fn a_background_call(talk: &mut Conversation) {
+    let background = Sharing { priority: Priority::Background, is_isolated: false };
+    let large = request(&[b'a'; 40_000]);
+    talk.caller.machine.request(START, Request { sharing: background, ..large }).expect("taken");
+    talk.step("background call");
+    assert_eq!(talk.callee.inbound.map(InboundId::priority), Some(Priority::Background));
 
+    talk.answer(Ok(Body::Borrowed(&[b'b'; 40_000])));
+    talk.step("background answer");
+}
+
+fn one_way_messages(talk: &mut Conversation) {
     let mailbox = MailboxId::of_service("shop");
     let mut channel = Channel::new(&Config::default(), mailbox, 500);
     channel.attach(START.mono, &mut talk.caller.machine);
@@ -432,9 +352,10 @@ fn numbered_messages_and_their_receipts() {
     }
     channel.pump(START, &mut Carrier::Connection(&mut talk.caller.machine));
     talk.step("messages");
+
     let mut labels = VecDeque::new();
     talk.callee.machine.take_labels(&mut labels);
-    let label = |number| Some(Label { mailbox, number, is_oldest: number == 500 });
+    let label = |number| Label { mailbox, number, is_oldest: number == 500 };
     assert_eq!(labels, [500, 501, 502].map(label));
 
     let mut intake = Intake::default();
@@ -442,64 +363,44 @@ fn numbered_messages_and_their_receipts() {
     intake.settle(501, Some(Code::SchemaMismatch));
     talk.callee.machine.send_receipt(START, mailbox, intake.receipt().dropped().moving());
     talk.step("one begun, one refused, one dropped");
+
     channel.hear(START.mono, &mut talk.caller.machine);
     let refused = Lost { code: Some(Code::SchemaMismatch), ..Lost::new(1, Loss::Dropped) };
     assert_eq!((channel.settled(), channel.poll_loss()), (502, Some(refused)));
-    assert!(talk.kinds.contains(&ROOM));
 }
 
 #[test]
-fn stamps_of_streams_and_background_calls() {
-    let mut talk = Conversation::new("89a30c8b/frames.txt");
-    talk.step("hello");
+fn each_kind_of_frame() {
+    let mut talk = Conversation::greeted();
+    unary_calls(&mut talk);
+    a_call_with_layout_hashes(&mut talk);
+    a_background_call(&mut talk);
     a_stream(&mut talk);
+    one_way_messages(&mut talk);
 
-    let background = Sharing { priority: Priority::Background, is_isolated: false };
-    let large = request(&[b'a'; 40_000]);
-    talk.caller.machine.request(START, Request { sharing: background, ..large }).expect("taken");
-    talk.step("background call");
-    assert_eq!(talk.callee.inbound.map(InboundId::priority), Some(Priority::Background));
-    talk.answer(Ok(Body::Borrowed(&[b'b'; 40_000])));
-    talk.step("background answer");
+    talk.callee.machine.gossip(START, b"news").expect("taken");
+    talk.step("gossip");
 
-    let call = talk.caller.machine.request(START, request(b"no book")).expect("taken");
-    talk.step("cancelled call");
-    assert!(talk.caller.machine.cancel(START, call));
-    talk.step("cancel");
-}
+    talk.now = after(31);
+    talk.caller.machine.handle_timeout(talk.now);
+    talk.step("ping");
 
-#[test]
-fn a_node_talks_with_a_node_and_with_a_stack() {
-    let callees = [
-        ("75c9c8e8/frames.txt", Some(0x2122_2324_2526_2728)),
-        ("75c9c8e8/frames-with-a-stack.txt", None),
-    ];
-
-    for (file, nonce) in callees {
-        let mut talk = Conversation::new(file);
-        talk.caller.machine.offer_channels(0x1112_1314_1516_1718);
-        if let Some(nonce) = nonce {
-            talk.callee.machine.offer_channels(nonce);
-        }
-
-        talk.step("hello");
-        let required = REPORTS_ROOM | READS_STREAM_STAMPS;
-        assert_eq!(talk.flags & required, required, "all bytes are compared");
-        unary_calls(&mut talk);
-        a_stream(&mut talk);
-    }
+    talk.callee.machine.go_away(talk.now);
+    talk.step("go-away");
+    assert_eq!(talk.kinds, (1..=9).chain([16, 17, 19]).collect());
 }
 
 #[test]
 fn a_hello_without_the_required_flags_is_refused_as_too_old() {
+    let refused = [
+        "f48584e1/hello.txt",
+        "344bef83/hello.txt",
+        "b9e977b3/hello.txt",
+        "89a30c8b/hello.txt",
+        "75c9c8e8/hello.txt",
+    ];
     let mut hellos = Vec::from([Golden::open("f4f2c7d/wire.txt").bytes("hello")]);
-    for file in
-        ["f48584e1/frames.txt", "344bef83/frames.txt", "b9e977b3/frames.txt", "89a30c8b/frames.txt"]
-    {
-        let golden = Golden::open(file);
-        hellos.push(golden.bytes("hello 1, caller wrote"));
-        hellos.push(golden.bytes("hello 1, callee wrote"));
-    }
+    hellos.extend(refused.map(|file| Golden::open(file).bytes("hello")));
 
     for hello in hellos {
         for side in [Side::Dialer, Side::Acceptor] {

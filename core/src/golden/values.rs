@@ -101,7 +101,8 @@ fn assert_settings<C: Serialize + DeserializeOwned>(golden: &Golden, name: &str)
 
 #[test]
 fn settings() {
-    for golden in [FILE, "344bef83/settings.txt", "75c9c8e8/settings.txt"].map(Golden::open) {
+    let files = [FILE, "344bef83/settings.txt", "75c9c8e8/settings.txt", "2667ce1b/settings.txt"];
+    for golden in files.map(Golden::open) {
         let config: membership::Config = assert_settings(&golden, "settings of membership");
         assert_eq!((config.validate(), config.probe_interval), (Ok(()), Duration::from_secs(5)));
         let config: rpc::Config = assert_settings(&golden, "settings of rpc");

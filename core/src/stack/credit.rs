@@ -13,8 +13,6 @@ pub(super) enum Credit {
     Held(ConnectionId, Held),
     /// A place in the window of a channel.
     Numbered(Taken),
-    /// A place in the window of a connection whose peer has no channels (§5.6.8).
-    Counted(ConnectionId),
 }
 
 impl Credit {
@@ -29,11 +27,6 @@ impl Credit {
                 }
             }
             Self::Numbered(taken) => mailboxes.settle(now, links, taken),
-            Self::Counted(id) => {
-                if let Some(link) = links.get_mut(id) {
-                    link.connection.settle_one_ways(now, 1, 0);
-                }
-            }
         }
     }
 

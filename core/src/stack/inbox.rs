@@ -105,14 +105,10 @@ impl Inbox {
 
     /// Queues a one-way message, unless it is a copy or has overtaken another.
     fn handle_one_way(&mut self, now: Now, id: ConnectionId, link: &mut Link, event: rpc::Event) {
-        let label = link.connection.take_label();
+        let Some(label) = link.connection.take_label() else { return };
         let Some(message) = peer_request(link, event) else { return };
-        let credit = match label {
-            Some(label) => self.mailboxes.take(now, id, link, label).map(Credit::Numbered),
-            None => Some(Credit::Counted(id)),
-        };
-        if let Some(credit) = credit {
-            self.queue.push_back((Event::OneWay(message), credit));
+        if let Some(taken) = self.mailboxes.take(now, id, link, label) {
+            self.queue.push_back((Event::OneWay(message), Credit::Numbered(taken)));
         }
     }
 

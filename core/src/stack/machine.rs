@@ -491,8 +491,7 @@ impl<C: Cryptography> Stack<C> {
     ///
     /// The messages to one mailbox begin once each and in order, even if connections break. Calls
     /// can overtake them. If the receiver refuses one, or leaves the view before it has confirmed
-    /// one, [`Event::MessagesLost`] follows. So it does if a connection to a `Stack` of 0.1.12
-    /// breaks. The request's deadline, shape and depth are ignored.
+    /// one, [`Event::MessagesLost`] follows. The request's deadline, shape and depth are ignored.
     ///
     /// # Errors
     /// As for [`call`](Self::call); nothing was sent. The code is `Overloaded` if

@@ -84,7 +84,7 @@ impl<C: Cryptography> Router<C> {
             self.endpoint.membership().connection(side, self.config.clone(), now);
 
         connection.draw_on(&self.budget);
-        connection.offer_channels(self.nonce);
+        connection.carry_channels(self.nonce);
         connection.keep_unsent();
         self.links.insert(id, Link::new(now, (connection, receiver), socket, target));
     }

@@ -55,7 +55,7 @@ impl Router {
         Box::pin(async move {
             let hints = match self.ask_hints(refuser, &slots, deadline).await {
                 Ok(hints) => hints,
-                // A node of release 0.1.12 lacks the method.
+                // The node may be overloaded or gone by now.
                 Err(_) => slots.iter().map(|slot| self.guess(*slot, refuser)).collect(),
             };
             slots.into_iter().zip(hints).filter_map(|(slot, hint)| Some((slot, hint?))).collect()

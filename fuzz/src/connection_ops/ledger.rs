@@ -77,7 +77,6 @@ pub(super) struct Ledger {
     told: Vec<u32>,
     /// The numbers of the peer's one-way messages, and how many of them are not settled.
     one_ways_received: Vec<u32>,
-    unsettled: u64,
     /// Whether a call was refused because the peer's request budget had no room.
     was_over_budget: bool,
     /// Bytes of requests and one-way messages that the application keeps (§5.12.4).
@@ -137,13 +136,6 @@ impl Ledger {
     pub(super) fn told(&mut self, number: u32) {
         self.note(format!("one-way {number}"));
         self.told.push(number);
-    }
-
-    /// Marks at most `count` received one-way messages as settled, and returns how many.
-    pub(super) fn take_unsettled(&mut self, count: usize) -> u64 {
-        let begun = self.unsettled.min(count as u64);
-        self.unsettled -= begun;
-        begun
     }
 
     pub(super) fn cancelled(&mut self, id: CallId, was_open: bool) {
@@ -260,7 +252,6 @@ impl Ledger {
                     "§5.6.1: one-way messages keep their order"
                 );
                 self.one_ways_received.push(number);
-                self.unsettled += 1;
                 self.keep(body, attachments);
             }
             Event::Cancelled(id) => {

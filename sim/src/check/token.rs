@@ -161,11 +161,6 @@ pub(super) enum TokenError {
     #[error("is no token: 17, 17.0-3.v4 or 17.0h2-3.calm-tasks.v4")]
     Malformed,
     #[error(
-        "ends in `.{suffix}`, whose rules this simulator does not have. Run the whole seed with \
-         SIM_REPLAY={seed}"
-    )]
-    OtherRules { suffix: &'static str, seed: u64 },
-    #[error(
         "is a shrunk token without the suffix `.v4`, so it is cut short or has rules that this \
          simulator does not have. Run the whole seed with SIM_REPLAY={seed}"
     )]
@@ -208,19 +203,13 @@ impl Token {
     }
 
     pub(super) fn parse(text: &str) -> Result<Self, TokenError> {
-        let (run, suffix) = match text.rsplit_once('.') {
-            Some((run, suffix @ ("v2" | "v3" | "v4"))) => (run, Some(suffix)),
-            _ => (text, None),
-        };
-        let token = Self::parse_run(run).ok_or(TokenError::Malformed)?;
+        let run = text.strip_suffix(".v4");
+        let token = Self::parse_run(run.unwrap_or(text)).ok_or(TokenError::Malformed)?;
 
-        let seed = token.seed;
-        match suffix {
-            Some("v2") => Err(TokenError::OtherRules { suffix: "v2", seed }),
-            Some("v3") => Err(TokenError::OtherRules { suffix: "v3", seed }),
-            None if token.is_shrunk() => Err(TokenError::NoSuffix { seed }),
-            _ => Ok(token),
+        if run.is_none() && token.is_shrunk() {
+            return Err(TokenError::NoSuffix { seed: token.seed });
         }
+        Ok(token)
     }
 
     /// Parses the part of a token before its suffix.

@@ -39,10 +39,6 @@ impl World {
         self.orders(|orders| orders.tolerated.insert(finding));
     }
 
-    /// Does nothing, so you can delete the call. Every world has all kinds of fault and all checks.
-    /// To excuse a finding that a story causes on purpose, use [`World::tolerate`].
-    pub const fn strict(&self) {}
-
     pub(super) fn tolerates(&self, finding: Finding) -> bool {
         self.orders(|orders| orders.tolerated.contains(&finding))
     }

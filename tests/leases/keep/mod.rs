@@ -2,6 +2,7 @@
 
 mod calls;
 mod checkpoints;
+mod golden;
 mod handles;
 mod in_store;
 mod rig;

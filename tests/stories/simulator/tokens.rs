@@ -46,20 +46,13 @@ fn a_bare_seed_replays_that_seed() {
 }
 
 #[test]
-fn a_token_of_other_rules_is_refused_by_name() {
-    for (token, cause) in [
-        ("17.v2", "ends in `.v2`"),
-        ("17.v3", "ends in `.v3`"),
-        ("17.0-3h1.calm-tasks.v3", "ends in `.v3`"),
-        ("17.0-3", "is a shrunk token without the suffix `.v4`"),
-        ("17.none", "is a shrunk token without the suffix `.v4`"),
-        ("17.all.calm-tasks", "is a shrunk token without the suffix `.v4`"),
-    ] {
+fn a_shrunk_token_without_its_suffix_is_refused_by_name() {
+    for token in ["17.0-3", "17.none", "17.all.calm-tasks"] {
         let passes = || check(0..1, async |world: World| _ = world.cluster(1, nothing).await);
         let Some(output) = output_of(token, &[("SIM_REPLAY", token)], passes) else { continue };
 
         assert!(!output.has_passed, "{token}");
-        let refusal = format!("SIM_REPLAY={token} {cause}");
+        let refusal = format!("SIM_REPLAY={token} is a shrunk token without the suffix `.v4`");
         assert_says(&output.report, &[&refusal, "Run the whole seed with SIM_REPLAY=17"]);
     }
 }

@@ -11,9 +11,4 @@ pub struct Break {
     pub new: &'static str,
 }
 
-pub const BREAKS: &[Break] = &[Break {
-    program: "docs_porting_1",
-    step: "`Builder::insecure()`",
-    old: ".cluster(\"shop\")",
-    new: ".cluster(\"shop\").insecure()",
-}];
+pub const BREAKS: &[Break] = &[];

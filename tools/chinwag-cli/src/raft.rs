@@ -228,11 +228,6 @@ async fn download(
     }
     let taken: BackupTaken =
         call.reply().await.and_then(|reply| taken_out(&reply.body)).map_err(remote)?;
-    if !taken.is_confirmed {
-        let node = session.names().label(id);
-        let remedy = "restore the majority, or recover the group from a replica's file";
-        return Err(Failure::Refused(format!("node {node} reaches no majority; {remedy}")));
-    }
 
     file.as_file().sync_all().map_err(local)?;
     file.persist_noclobber(path).map_err(|failed| local(failed.error))?;

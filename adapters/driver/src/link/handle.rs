@@ -83,7 +83,7 @@ impl Link {
         // Opt in to the node's memory budget (docs/protocol.md §5.12.9), channels (§5.6), moving
         // unsent calls (§5.9.8), and charging a request until its handler ends (§5.12.4).
         machine.draw_on(&node.budget);
-        machine.offer_channels(node.nonce);
+        machine.carry_channels(node.nonce);
         machine.keep_unsent();
         machine.hand_over_charges();
 

@@ -56,7 +56,7 @@ impl Dialer {
             dialing.clock.clone(),
             now,
         );
-        machine.offer_channels(id);
+        machine.carry_channels(id);
         let mut dialer = Self { stream, machine, receiver };
         assert!(matches!(dialer.next(dialing).await, Event::Connected(_)));
         dialer

@@ -7,7 +7,6 @@ use core::ops::{Add, AddAssign, Sub, SubAssign};
 use bytes::Bytes;
 
 use super::window::Window;
-use crate::rpc::flow::receipts::Need;
 use crate::rpc::flow::receipts::part_of_window;
 use crate::rpc::types::body::Body;
 use crate::rpc::types::config::{COPY_LEN_MAX, Config};
@@ -107,9 +106,9 @@ impl Load {
         self.window + self.large + ENTRY_LEN
     }
 
-    pub(super) fn need(self) -> Need {
-        let len = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
-        Need { large: len(self.large), window: len(self.window) }
+    /// Returns the bytes of the bodies over 8 KiB, which need the peer's request budget.
+    pub(super) fn large_len(self) -> usize {
+        usize::try_from(self.large).unwrap_or(usize::MAX)
     }
 }
 

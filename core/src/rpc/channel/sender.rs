@@ -19,7 +19,7 @@ use crate::rpc::types::status::{Code, Status};
 use crate::rpc::wire::content::content_len;
 use crate::rpc::wire::limits::Limits;
 use crate::rpc::wire::methods::{MethodName, are_names_valid};
-use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Record};
+use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Token};
 use crate::time::{Instant, Now};
 
 /// The initial delay before resending messages that the receiver dropped for lack of memory. It
@@ -108,7 +108,7 @@ pub struct Channel<N = MethodName<'static>> {
     senders: SenderQueue,
     /// The id of the record in which the receiver tracks this sender's message numbers, from the
     /// last attached connection. `heard` is the latest acknowledgement from that record.
-    record: Option<Record>,
+    record: Option<Token>,
     heard: Receipt,
     /// The time at which to resend after the receiver dropped a message. `backoff` is the delay
     /// after the next drop.
@@ -253,17 +253,15 @@ impl<N: StoredName> Channel<N> {
     /// Returns whether the receiver on `connection` still has the record of this channel's numbers,
     /// and so recognises repeated messages (§5.6.4).
     fn continues_on(&self, connection: &Connection) -> bool {
-        let record = connection.channels.record();
-        matches!(record, Some(Record::Named(_))) && record == self.record
+        connection.channels.record() == self.record
     }
 
     /// Switches to `connection`, and restarts sending from the oldest message. The connection must
-    /// take channels. If its receiver cannot recognise duplicates,
-    /// the messages already sent count as lost.
+    /// take channels. If its receiver has forgotten which messages it has taken, those already sent
+    /// count as lost.
     pub fn attach(&mut self, now: Instant, connection: &mut Connection) {
         if !self.continues_on(connection) {
-            let is_named = matches!(self.record, Some(Record::Named(_)));
-            self.lose(self.kept.sent(), if is_named { Loss::Forgotten } else { Loss::Closed });
+            self.lose(self.kept.sent(), Loss::Forgotten);
             self.record = connection.channels.record();
             self.heard = Receipt::default();
         }
@@ -577,7 +575,7 @@ impl Carrier<'_> {
             Self::None | Self::Finishing(_) => false,
             Self::Local => true,
             Self::Connection(connection) => {
-                connection.takes_channels() && connection.ask_room(mailbox, load.need())
+                connection.takes_channels() && connection.ask_room(mailbox, load.large_len())
             }
         }
     }

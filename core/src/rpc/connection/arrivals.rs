@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::Connection;
+use super::numbered::OneWays;
 use crate::clock::Timestamp;
 use crate::rpc::flow::answers::ANSWERS;
 use crate::rpc::flow::receive_budgets::{charge_of_message, depth_of};
@@ -207,20 +208,24 @@ impl Connection {
     /// Emits the `OneWay` event for a completely received message, or drops and counts it.
     pub(crate) fn on_one_way(&mut self, now: Now, frame: Frame) -> Result<(), CloseReason> {
         let charge = self.budgets.take(frame.header);
-        // An older peer may send a timeout, which is ignored (§5.6).
         let Frame { header, extension, body, .. } = frame;
         self.stamps.observe(now, extension.stamp);
 
         let (body, charge) = self.budgets.tie(body, charge);
         let (body, attachments) = split(body, &extension.parts).ok_or(BAD_PARTS)?;
 
-        let label = self.reports.label_of(header, extension.number);
+        let label = Label::of(header, extension.number);
         if !self.admit_one_way(label) {
             self.reports.drop_one_way(header, &self.config, &mut self.stats);
             return Ok(());
         }
 
-        self.reports.deliver(label);
+        if self.one_ways == OneWays::Refused {
+            self.refuse_message(now, label);
+            return Ok(());
+        }
+
+        self.reports.owed.labels.push_back(label);
         self.budgets.hand_over(charge);
         let method_id = header.method;
         let Extension { stamp, headers, .. } = extension;
@@ -235,15 +240,15 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns whether a received one-way message goes to the driver. If it does and has a `label`
-    /// (a mailbox and a sequence number), records that the peer awaits a receipt for it.
+    /// Returns whether a received one-way message can be taken. If so, records that the peer awaits
+    /// a receipt for its `label` (a mailbox and a sequence number).
     #[inline]
-    fn admit_one_way(&mut self, label: Option<Label>) -> bool {
+    fn admit_one_way(&mut self, label: Label) -> bool {
         if self.away.refuses() || self.has_events_full() {
             return false;
         }
 
-        label.is_none_or(|label| self.reports.owed.arrive(label, self.config.methods_max))
+        self.reports.owed.arrive(label, self.config.methods_max)
     }
 
     /// Ends an outbound call with its completely received `Response` frame, unless the call is kept

@@ -108,8 +108,7 @@ impl Connection {
     /// until the stream ends. A socket that is dropped sooner resets the connection when more input
     /// arrives, and that destroys answers which are still on their way.
     pub fn poll_closing(&mut self, now: Now, has_moved: bool) -> Option<Instant> {
-        let pings = self.has_channels().then_some(&self.pings);
-        self.away.closing_until(now.mono, has_moved, pings, &self.config)
+        self.away.closing_until(now.mono, has_moved, &self.pings, &self.config)
     }
 
     /// Sends this side's pending `GoAway`, unless requests or one-way messages are still queued. It

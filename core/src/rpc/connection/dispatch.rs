@@ -8,7 +8,7 @@
 use super::{Connection, Phase};
 use crate::clock::Timestamp;
 use crate::rpc::flow::receive_budgets::{charge_of_message, is_large};
-use crate::rpc::flow::reports::Report;
+use crate::rpc::flow::reports::{TOO_SHORT, TOTALS_LEN};
 use crate::rpc::recv::receive::{Frame, Receiver};
 use crate::rpc::stream::event::Event;
 use crate::rpc::types::config::{COPY_LEN_MAX, GOSSIP_LEN_MAX, SKIP_LEN_MAX};
@@ -118,9 +118,9 @@ impl Connection {
         // Only large responses need credit from this window (§5.12.7).
         self.scheduler.open_answers(peer.response_window);
         if let Phase::Greeting { hello, .. } = &self.phase {
-            self.reports.agree(hello.epoch, &peer, offer);
-            self.channels.handle_hello(self.reports.has_channels());
+            self.reports.handle_hello(hello.epoch, &peer, offer);
         }
+        self.invite_refused_messages();
         self.phase = Phase::Open(peer);
         self.unsent.was_established = true;
 
@@ -166,8 +166,8 @@ impl Connection {
 
             Kind::Room => {
                 let is_fitting = receiver.is_extension_fitting(header);
-                if !is_fitting || !(Report::LEN..=COPY_LEN_MAX).contains(&body_len) {
-                    return Err(CloseReason::Protocol("a report of room has three numbers"));
+                if !is_fitting || !(TOTALS_LEN..=COPY_LEN_MAX).contains(&body_len) {
+                    return Err(CloseReason::Protocol(TOO_SHORT));
                 }
                 return Ok(Verdict::Take);
             }
@@ -405,9 +405,8 @@ impl Connection {
     #[inline]
     fn on_report(&mut self, now: Now, body: &[u8]) -> Result<(), &'static str> {
         // Each settled one-way message restarts the time limit of a drain (§5.9.2).
-        let increase = self.reports.hear(body)?;
-        let receipts = &body[Report::LEN..];
-        let has_progress = self.channels.handle_report(increase, receipts)?;
+        let receipts = self.reports.hear(body)?;
+        let has_progress = self.channels.hear(receipts)?;
         if has_progress {
             self.away.prolong(now.mono);
         }

@@ -44,7 +44,7 @@ pub(crate) struct Closing {
     /// The time at which bytes were last read or written; `None` until the first `poll_closing`.
     moved_at: Option<Instant>,
     /// The time at which the peer counts as lost unless bytes move; `None` until the first
-    /// `poll_closing`, and for a peer that sends no heartbeats.
+    /// `poll_closing`.
     lost_at: Option<Instant>,
 }
 
@@ -123,21 +123,21 @@ impl GoAway {
 
     /// Returns the deadline of the socket's orderly shutdown, or `None` if none is in progress or
     /// it has expired (§5.9.4). `has_moved` says whether bytes were read or written since the last
-    /// call. `pings` is the state of the keepalive, if the peer sends heartbeats while it reads.
+    /// call. `pings` is the state of the keepalive.
     pub(crate) fn closing_until(
         &mut self,
         now: Instant,
         has_moved: bool,
-        pings: Option<&Pings>,
+        pings: &Pings,
         config: &Config,
     ) -> Option<Instant> {
         let Closing { moved_at, lost_at } = self.closing.as_mut()?;
 
-        // Only a peer that sends heartbeats can be given up for its silence.
-        match (pings, *moved_at) {
-            (Some(pings), None) => *lost_at = Some(pings.lost_at(config, now)),
+        // A peer sends heartbeats while it reads, so it can be given up for its silence.
+        match *moved_at {
+            None => *lost_at = Some(pings.lost_at(config, now)),
             // The writes of the first instant only fill the socket's buffer, and prove nothing.
-            (Some(_), Some(before)) if has_moved && before < now => {
+            Some(before) if has_moved && before < now => {
                 *lost_at = Some(now + config.keepalive_calls + config.keepalive_timeout);
             }
             _ => {}

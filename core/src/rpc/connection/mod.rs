@@ -67,6 +67,7 @@ use crate::rpc::wire::transmit::Transmit;
 use crate::time::{Instant, Now};
 use deadlines::Deadlines;
 use go_away::GoAway;
+use numbered::OneWays;
 use pending_calls::PendingCalls;
 use pings::Pings;
 use stamps::Stamps;
@@ -88,8 +89,10 @@ pub enum Side {
     Acceptor,
 }
 
-/// The state machine for one byte stream, which carries calls, one-way messages and gossip in both
-/// directions. To send one-way messages, use a [`Stack`](crate::stack::Stack).
+/// The state machine for one byte stream, which carries calls and gossip in both directions.
+///
+/// One-way messages outlive their connection, so they need a [`Stack`](crate::stack::Stack). A bare
+/// connection refuses them as `UnknownService`, and their sender reports the loss.
 ///
 /// # The duties of a driver
 ///
@@ -100,8 +103,8 @@ pub enum Side {
 ///   [`handle_closed`](Self::handle_closed) before [`handle_timeout`](Self::handle_timeout). Wake
 ///   at [`poll_timeout`](Self::poll_timeout).
 /// - **Output.** Take [`poll_event`](Self::poll_event) after each read, verb and transmit, up to
-///   `Closed`. Write every byte of [`poll_transmit`](Self::poll_transmit), answer every request,
-///   and [settle](Self::settle_one_ways) every one-way message.
+///   `Closed`. Write every byte of [`poll_transmit`](Self::poll_transmit), and answer every
+///   request.
 /// - **Memory.** [`release`](Self::release) each response and chunk, and drop
 ///   [`take_trash`](Self::take_trash). [`draw_on`](Self::draw_on) limits all connections together.
 /// - **Idleness.** [`give_way`](Self::give_way) at [`idle_at`](Self::idle_at). Otherwise a node
@@ -153,8 +156,6 @@ pub enum Side {
 ///                 Event::Finished(StreamRef::Inbound(id)) => {
 ///                     _ = connection.respond(now, id, Ok(Body::EMPTY));
 ///                 }
-///                 // Without this, the peer stops sending one-way messages.
-///                 Event::OneWay { .. } => connection.settle_one_ways(now, 0, 1),
 ///                 // Without `release`, the peer runs out of credit and stops sending.
 ///                 Event::Response { result, held, .. } => {
 ///                     delivered.extend(result);
@@ -252,6 +253,7 @@ pub struct Connection {
     unsent: Unsent,
     /// The receipts and the blocked sends of the channels that use this connection.
     pub(crate) channels: OutboundChannels,
+    one_ways: OneWays,
     pub(crate) reports: Reports,
     /// The peer's open calls.
     pub(crate) inbound: Inbound,
@@ -306,9 +308,10 @@ impl Connection {
         let effective = config.clamped();
         let config = if effective == *config { config } else { Arc::new(effective) };
 
-        // Each side sends its hello at once, without waiting for the peer's (§5.1.1).
+        // Each side sends its hello at once, without waiting for the peer's (§5.1.1). The nonce
+        // matters only to a sender of one-way messages, whose `carry_channels` replaces it.
         let mut frame_buffer = FrameBuffer::default();
-        frame_buffer.raw(&hello.encode(&config, None));
+        frame_buffer.raw(&hello.encode(&config, 0));
 
         let receiver = Receiver::new(&config);
         let connection = Self {
@@ -323,6 +326,7 @@ impl Connection {
             pending: PendingCalls::new(&config, None),
             unsent: Unsent::default(),
             channels: OutboundChannels::default(),
+            one_ways: OneWays::Refused,
             reports: Reports::default(),
             inbound: Inbound::new(config.in_flight_max),
             deadlines: Deadlines::default(),
@@ -374,9 +378,7 @@ impl Connection {
     #[inline]
     fn owes_heartbeat(&self, now: Now) -> bool {
         let is_due = self.heartbeat.is_due(now.mono, self.stats.bytes_in, &self.config);
-        // Send no heartbeat to a peer without channels. It may have closed its socket already, and
-        // any byte would then reset the connection.
-        is_due && self.frame_buffer.len() == 0 && self.has_channels()
+        is_due && self.frame_buffer.len() == 0
     }
 
     /// Closes the connection because its stream ended or was reset. Every call ends (§5.9.4).

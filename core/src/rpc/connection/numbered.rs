@@ -10,31 +10,45 @@
 use alloc::collections::VecDeque;
 
 use super::{Connection, Phase};
-use crate::rpc::flow::receipts::{Need, part_of_window};
 use crate::rpc::flow::receive_budgets::charge_of_request;
 use crate::rpc::send::scheduler::Owner;
 use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::errors::RequestError;
 use crate::rpc::types::priority::Priority;
 use crate::rpc::types::request::Request;
+use crate::rpc::types::status::Code;
 use crate::rpc::wire::content::{Content, content_len};
 use crate::rpc::wire::frame::{FrameHeader, Kind};
 use crate::rpc::wire::frame_buffer::FrameBuffer;
 use crate::rpc::wire::limits::Limits;
 use crate::rpc::wire::message::Message;
 use crate::rpc::wire::numbered::{
-    FLAG_NUMBERED, FLAG_OLDEST, Label, MailboxId, Origin, Receipt, Record, Token,
+    FLAG_NUMBERED, FLAG_OLDEST, Label, MailboxId, Origin, Receipt, Token,
 };
 use crate::time::Now;
 
+/// The token of a connection that refuses all messages. It never changes, because such a connection
+/// remembers no message that it could forget.
+const NO_RECORD: Token = Token(0);
+
+/// The receiver of the one-way messages that arrive on a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OneWays {
+    /// The connection refuses each message itself, so that its sender reports the loss.
+    Refused,
+    /// The driver gets each message as an event, and sends the receipts.
+    Delivered,
+}
+
 impl Connection {
-    /// Offers the peer [channels](crate::rpc::channel). `nonce` is a random number that all
-    /// connections of this node share.
+    /// Lets the driver run [channels](crate::rpc::channel) over this connection, which otherwise
+    /// refuses all one-way messages. `nonce` is a random number that all connections of this node
+    /// share.
     ///
     /// After [`Event::Connected`](crate::rpc::Event::Connected) the driver must
     /// [name the record](Self::name_record) of the peer. This has no effect once a byte has been
     /// transmitted or received.
-    pub(crate) fn offer_channels(&mut self, nonce: u64) {
+    pub(crate) fn carry_channels(&mut self, nonce: u64) {
         if let Phase::Greeting { hello, .. } = &self.phase
             && self.frame_buffer.bytes_left() == 0
         {
@@ -42,20 +56,14 @@ impl Connection {
             let trash = core::mem::take(&mut self.frame_buffer.trash);
             self.frame_buffer = FrameBuffer::default();
             self.frame_buffer.trash = trash;
-            self.frame_buffer.raw(&hello.encode(&self.config, Some(nonce)));
-            self.reports.nonce = Some(nonce);
+            self.frame_buffer.raw(&hello.encode(&self.config, nonce));
+            self.one_ways = OneWays::Delivered;
         }
-    }
-
-    /// Returns whether both sides have offered channels. `false` before the peer's hello.
-    pub(crate) fn has_channels(&self) -> bool {
-        self.reports.has_channels()
     }
 
     /// Returns whether any one-way message in either direction is unacknowledged.
     pub(crate) fn has_one_ways(&self) -> bool {
-        let is_unconfirmed =
-            self.reports.owes() || self.reports.owed.is_busy() || self.channels.is_busy();
+        let is_unconfirmed = self.reports.owed.is_busy() || self.channels.is_busy();
         is_unconfirmed && !self.is_closed()
     }
 
@@ -70,22 +78,35 @@ impl Connection {
     /// Sends the peer the `token` of the record that tracks its message numbers. The peer sends no
     /// numbered message before it has the token.
     pub(crate) fn name_record(&mut self, token: Token) {
-        if self.has_channels() && !self.away.has_peer {
+        if !self.away.has_peer {
             self.reports.owed.name_record(token);
         }
     }
 
+    /// Sends the token that the peer's messages wait for, if no driver will. Call it once the peer's
+    /// hello is accepted.
+    pub(super) fn invite_refused_messages(&mut self) {
+        if self.one_ways == OneWays::Refused {
+            self.name_record(NO_RECORD);
+        }
+    }
+
+    /// Refuses the message `label`, on a connection whose driver takes none.
+    pub(super) fn refuse_message(&mut self, now: Now, label: Label) {
+        self.stats.one_way_dropped += 1;
+        let receipt = Receipt::refusing(label.number, Code::UnknownService);
+        self.send_receipt(now, label.mailbox, receipt);
+    }
+
     /// Moves the labels of the [`Event::OneWay`](crate::rpc::Event::OneWay)s emitted so far to the
-    /// end of `labels`. If the connection [has channels](Self::has_channels), there is one entry
-    /// per event, in the same order. A message without a label has to be [settled by
-    /// count](Self::settle_one_ways). A message with a label may be a duplicate.
-    pub(crate) fn take_labels(&mut self, labels: &mut VecDeque<Option<Label>>) {
+    /// end of `labels`: one for each event, in the same order. A message may be a duplicate.
+    pub(crate) fn take_labels(&mut self, labels: &mut VecDeque<Label>) {
         labels.append(&mut self.reports.owed.labels);
     }
 
     /// Takes the first of the labels that [`take_labels`](Self::take_labels) would move.
     pub(crate) fn take_label(&mut self) -> Option<Label> {
-        self.reports.owed.labels.pop_front().flatten()
+        self.reports.owed.labels.pop_front()
     }
 
     /// Queues a receipt that acknowledges the peer's messages to `mailbox`. Call it on every
@@ -99,14 +120,6 @@ impl Connection {
         if is_wanted && owed.add(mailbox, receipt, self.config.methods_max) {
             self.away.prolong(now.mono);
         }
-    }
-
-    /// Acknowledges one-way messages without a label: `begun` whose handlers have started, and
-    /// `dropped` that will never run. A driver must settle each such
-    /// [`Event::OneWay`](crate::rpc::Event::OneWay) once, or the peer stops sending.
-    pub fn settle_one_ways(&mut self, now: Now, begun: u64, dropped: u64) {
-        self.reports.settle(begun, dropped);
-        self.away.prolong(now.mono);
     }
 
     // ---- as the sender ----
@@ -132,8 +145,8 @@ impl Connection {
         self.channels.has_blocked()
     }
 
-    /// Returns whether a channel can send on this connection: the peer has sent its record's token
-    /// or keeps no records, and neither side is going away.
+    /// Returns whether a channel can send on this connection: the peer has sent its record's token,
+    /// and neither side is going away.
     pub(crate) fn takes_channels(&self) -> bool {
         self.channels.record().is_some() && !self.is_going_away() && !self.is_closed()
     }
@@ -141,8 +154,7 @@ impl Connection {
     /// Returns whether the connection is draining because a node leaves, but still sends the
     /// messages that channels have accepted. Its `GoAway` follows once they are settled (§5.9.1).
     pub(crate) fn finishes_channels(&self) -> bool {
-        let is_named = matches!(self.channels.record(), Some(Record::Named(_)));
-        is_named && self.away.is_parting() && !self.is_closed()
+        self.channels.record().is_some() && self.away.is_parting() && !self.is_closed()
     }
 
     /// Returns whether channels may send here: any message, or during a leave the accepted ones.
@@ -158,10 +170,11 @@ impl Connection {
         self.send_owed_go_away();
     }
 
-    /// Returns whether the connection and the peer have capacity for `need` bytes of one-way
-    /// messages to `mailbox` now. If not, `poll_channels` returns `true` once they have.
-    pub(crate) fn ask_room(&mut self, mailbox: MailboxId, need: Need) -> bool {
-        self.channels.ask_room(capacity!(self), mailbox, need)
+    /// Returns whether the connection and the peer have capacity now for one-way messages to
+    /// `mailbox`, whose large bodies have `large` bytes. If not, `poll_channels` returns `true` once
+    /// they have.
+    pub(crate) fn ask_room(&mut self, mailbox: MailboxId, large: usize) -> bool {
+        self.channels.ask_room(capacity!(self), mailbox, large)
     }
 
     /// Sends a numbered one-way message. `is_promised` means that the channel
@@ -177,13 +190,11 @@ impl Connection {
         request: Request<'_>,
         is_promised: bool,
     ) -> Result<(), RequestError> {
-        // A large message needs the peer's request budget (§5.6.1). `window` counts only for a peer
-        // without channels, with which the whole connection has one window (§5.6.8).
+        // A large message needs the peer's request budget (§5.6.1).
         let len = content_len(request.body.len(), request.attachments);
         let large = if len > COPY_LEN_MAX { len } else { 0 };
-        let need = Need { large, window: part_of_window(len, &request.headers) };
 
-        let method = match self.admit_numbered(label.mailbox, &request, need, is_promised) {
+        let method = match self.admit_numbered(label.mailbox, &request, large, is_promised) {
             Ok(method) => method,
             Err(error) => {
                 self.frame_buffer.trash.put_body(request.body);
@@ -192,15 +203,9 @@ impl Connection {
         };
 
         self.channels.sent(label);
-        if self.channels.record() == Some(Record::Absent) {
-            // The peer keeps no record of numbers, and acknowledges only by count (§5.6.8).
-            self.channels.count(label, need.window);
-            self.send_request(now, None, Priority::Normal, method, request);
-        } else {
-            // The charge is 0 for a small message.
-            self.reports.sent += u64::from(charge_of_request(len));
-            self.encode_numbered(now, label, method, request, len);
-        }
+        // The charge is 0 for a small message.
+        self.reports.sent += u64::from(charge_of_request(len));
+        self.encode_numbered(now, label, method, request, len);
         Ok(())
     }
 
@@ -228,7 +233,7 @@ impl Connection {
         &mut self,
         mailbox: MailboxId,
         request: &Request<'_>,
-        need: Need,
+        large: usize,
         is_promised: bool,
     ) -> Result<u16, RequestError> {
         let (Phase::Open(peer), true) = (&self.phase, self.sends_messages()) else {
@@ -236,7 +241,7 @@ impl Connection {
         };
         Limits::of(peer).check(request)?;
         let methods_max = peer.methods_max;
-        if !self.channels.may_send(capacity!(self), mailbox, need, is_promised) {
+        if !self.channels.may_send(capacity!(self), mailbox, large, is_promised) {
             return Err(RequestError::Full);
         }
         self.methods.id_of(request, methods_max, &mut self.frame_buffer)

@@ -107,31 +107,25 @@ impl Connection {
         }
     }
 
-    /// Queues a `Request` frame for `call` (its local id and its id on the wire), or an unnumbered
-    /// `OneWay` frame if `call` is `None`.
+    /// Queues the `Request` frame of `call`, whose id on the wire is `number`.
     pub(crate) fn send_request(
         &mut self,
         now: Now,
-        call: Option<(CallId, u32)>,
+        call: CallId,
+        number: u32,
         priority: Priority,
         method: u16,
         request: Request<'_>,
     ) {
         let Request { ref headers, body, attachments, shape, depth, deadline, .. } = request;
-        let (owner, header) = match call {
-            Some((call, number)) => (Owner::Call(call), FrameHeader::new(Kind::Request, number)),
-            None => (Owner::UNNUMBERED, FrameHeader::new(Kind::OneWay, 0)),
-        };
-        let shape_flags = if call.is_some() { shape.flags() } else { 0 };
+        let header = FrameHeader::new(Kind::Request, number);
+        let shape_flags = shape.flags();
         let flags = shape_flags | priority.flags();
 
-        // A request is the first message of its call, so it overtakes nothing. A one-way message
-        // must stay behind the earlier ones that are still queued.
-        let is_next = call.is_some() || !self.scheduler.has(owner);
         // A large request counts against the peer's budget until a report releases it (§5.12.3).
         self.reports.sent += u64::from(charge_of_request(content_len(body.len(), attachments)));
         let message = Outgoing {
-            owner,
+            owner: Owner::Call(call),
             priority,
             header: FrameHeader { flags, method, code: depth.into(), ..header },
             stamp: self.stamps.next(now),
@@ -143,12 +137,11 @@ impl Connection {
         };
 
         // A request's position in the outgoing bytes later shows whether it was sent (§5.5.3). One
-        // that is queued in the scheduler gets its position at its first turn.
-        let position = self.scheduler.send(now.mono, &mut self.frame_buffer, message, is_next);
+        // that is queued in the scheduler gets its position at its first turn. It is the first
+        // message of its call, so it overtakes nothing.
+        let position = self.scheduler.send(now.mono, &mut self.frame_buffer, message, true);
         if let Some(position) = position {
-            if let Some((call, _)) = call {
-                self.calls.set_position(call, position);
-            }
+            self.calls.set_position(call, position);
             self.count_sent(now, priority, position);
             self.share(now);
         }
@@ -167,7 +160,7 @@ impl Connection {
         let sent = match self.admit_waiting(&request) {
             Ok(method) => {
                 let priority = self.priority_of(StreamRef::Call(call));
-                self.send_request(now, Some((call, number)), priority, method, request);
+                self.send_request(now, call, number, priority, method, request);
                 Ok(())
             }
             Err(unsent) => {

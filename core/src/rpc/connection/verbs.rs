@@ -107,7 +107,7 @@ impl Connection {
         };
         let call = match begun {
             Some(((call, number), method)) => {
-                self.send_request(now, Some((call, number)), class.priority, method, request);
+                self.send_request(now, call, number, class.priority, method, request);
                 call
             }
             None => {

@@ -45,9 +45,8 @@ impl Carried {
 #[derive(Debug, Default)]
 pub(crate) struct Owed {
     pub(crate) origin: Option<Origin>,
-    /// The label (mailbox and number) of each `OneWay` event, until the driver takes it. Filled
-    /// only if both sides support numbered messages.
-    pub(crate) labels: VecDeque<Option<Label>>,
+    /// The label (mailbox and number) of each `OneWay` event, until the driver takes it.
+    pub(crate) labels: VecDeque<Label>,
     token: Option<Token>,
     is_due: bool,
     /// The acknowledgement state for each mailbox, and whether it has changed since it was last
@@ -125,15 +124,6 @@ impl Owed {
         }
         self.is_due = due.next().is_some();
     }
-}
-
-/// The capacity that a blocked sender of one-way messages needs before it can continue.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Need {
-    /// Bytes of bodies over 8 KiB, which need the peer's request budget.
-    pub(crate) large: usize,
-    /// Bytes of the flow-control window for one-way messages.
-    pub(crate) window: usize,
 }
 
 /// Returns the bytes of the one-way window that a message of `len` bytes uses. Its body counts only

@@ -52,7 +52,7 @@ impl Capacity<'_> {
     /// Returns whether the socket takes another message to `mailbox`.
     #[inline]
     pub(super) fn fits_socket(self, mailbox: MailboxId) -> bool {
-        self.scheduler.takes_one_way(self.owner_of(mailbox), self.frame_buffer)
+        self.scheduler.takes_one_way(Owner::Mailbox(mailbox), self.frame_buffer)
     }
 
     /// Returns whether the peer's request budget has capacity for `large` bytes of large one-way
@@ -61,12 +61,5 @@ impl Capacity<'_> {
     pub(super) fn fits_budget(self, large: usize, is_first: bool) -> bool {
         let fits = |limits: CallLimits| limits.fits_one_way(charge_of_request(large), is_first);
         large == 0 || self.call_limits().is_some_and(fits)
-    }
-
-    /// Returns the key of the send queue for messages to `mailbox`. If the peer does not support
-    /// numbered messages, all mailboxes share one queue, because that peer acknowledges by count
-    /// and so needs one order.
-    fn owner_of(self, mailbox: MailboxId) -> Owner {
-        if self.reports.has_channels() { Owner::Mailbox(mailbox) } else { Owner::UNNUMBERED }
     }
 }

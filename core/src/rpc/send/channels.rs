@@ -1,15 +1,11 @@
 //! [`OutboundChannels`]: one connection's state for the channels that send over it
 //! (`docs/protocol.md` §5.6).
 
-mod counted;
-
 use alloc::collections::BTreeMap;
 
-use self::counted::Counted;
 use super::capacity::Capacity;
-use crate::rpc::flow::receipts::{Carried, Need};
-use crate::rpc::flow::reports::Report;
-use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Record, Token};
+use crate::rpc::flow::receipts::Carried;
+use crate::rpc::wire::numbered::{Label, MailboxId, Receipt, Token};
 use crate::wire::Reader;
 
 /// The acknowledgements (receipts) received for this side's channels, and the capacity that the
@@ -17,26 +13,18 @@ use crate::wire::Reader;
 #[derive(Debug, Default)]
 pub(crate) struct OutboundChannels {
     /// The identity of the record in which the peer tracks this node's message numbers. `None`
-    /// until the peer has sent its token, or its hello shows that it keeps no records.
-    record: Option<Record>,
+    /// until the peer has sent it.
+    record: Option<Token>,
     /// Whether a token, a receipt or capacity has arrived since the last `take_news`.
     has_news: bool,
-    /// The capacity that each blocked channel waits for.
-    needs: BTreeMap<MailboxId, Need>,
+    /// The blocked channels, each with the bytes of large bodies that it waits to send.
+    needs: BTreeMap<MailboxId, usize>,
     channels: BTreeMap<MailboxId, Carried>,
-    /// The unacknowledged messages to a peer without channels. It is empty for any other peer.
-    counted: Counted,
 }
 
 impl OutboundChannels {
-    /// Records whether the peer supports numbered messages, as its hello shows. If it does, its
-    /// record stays unknown until its token arrives.
-    pub(crate) fn handle_hello(&mut self, has_numbers: bool) {
-        self.record = (!has_numbers).then_some(Record::Absent);
-    }
-
     /// Returns the peer's record of this node's message numbers; `None` while it is unknown.
-    pub(crate) const fn record(&self) -> Option<Record> {
+    pub(crate) const fn record(&self) -> Option<Token> {
         self.record
     }
 
@@ -46,18 +34,18 @@ impl OutboundChannels {
         core::mem::take(&mut self.has_news)
     }
 
-    /// Returns whether there is the capacity `need` for messages to `mailbox` now. If not, records
-    /// that its channel is blocked.
+    /// Returns whether there is capacity now for messages to `mailbox`, whose large bodies have
+    /// `large` bytes. If not, records that its channel is blocked.
     #[inline]
     pub(crate) fn ask_room(
         &mut self,
         capacity: Capacity<'_>,
         mailbox: MailboxId,
-        need: Need,
+        large: usize,
     ) -> bool {
-        let has_room = self.fits(capacity, mailbox, need);
+        let has_room = self.fits(capacity, mailbox, large);
         if !has_room {
-            self.needs.insert(mailbox, need);
+            self.needs.insert(mailbox, large);
         }
         has_room
     }
@@ -69,27 +57,25 @@ impl OutboundChannels {
         &mut self,
         capacity: Capacity<'_>,
         mailbox: MailboxId,
-        need: Need,
+        large: usize,
         is_promised: bool,
     ) -> bool {
-        if is_promised && self.fits_peer(capacity, mailbox, need) {
+        if is_promised && self.fits_peer(capacity, mailbox, large) {
             return true;
         }
-        self.ask_room(capacity, mailbox, need)
+        self.ask_room(capacity, mailbox, large)
     }
 
-    /// Returns whether both the socket and the peer have the capacity `need` for messages to
-    /// `mailbox`.
+    /// Returns whether both the socket and the peer have capacity for messages to `mailbox`.
     #[inline]
-    fn fits(&self, capacity: Capacity<'_>, mailbox: MailboxId, need: Need) -> bool {
-        capacity.fits_socket(mailbox) && self.fits_peer(capacity, mailbox, need)
+    fn fits(&self, capacity: Capacity<'_>, mailbox: MailboxId, large: usize) -> bool {
+        capacity.fits_socket(mailbox) && self.fits_peer(capacity, mailbox, large)
     }
 
-    /// Returns whether the peer's window and request budget have the capacity `need`.
+    /// Returns whether the peer's request budget has capacity for `large` bytes.
     #[inline]
-    fn fits_peer(&self, capacity: Capacity<'_>, mailbox: MailboxId, need: Need) -> bool {
-        let has_window = capacity.reports.has_channels() || self.counted.has_window(need.window);
-        has_window && capacity.fits_budget(need.large, !self.is_unsettled(mailbox))
+    fn fits_peer(&self, capacity: Capacity<'_>, mailbox: MailboxId, large: usize) -> bool {
+        capacity.fits_budget(large, !self.is_unsettled(mailbox))
     }
 
     /// Unblocks the channels that have capacity now. Unblocks all unless `is_sending`, so that they
@@ -97,7 +83,7 @@ impl OutboundChannels {
     pub(crate) fn unblock(&mut self, capacity: Capacity<'_>, is_sending: bool) {
         let mut needs = core::mem::take(&mut self.needs);
         let count = needs.len();
-        needs.retain(|&mailbox, &mut need| is_sending && !self.fits(capacity, mailbox, need));
+        needs.retain(|&mailbox, &mut large| is_sending && !self.fits(capacity, mailbox, large));
         self.has_news |= needs.len() < count;
         self.needs = needs;
     }
@@ -110,7 +96,7 @@ impl OutboundChannels {
 
     /// Returns whether any channel waits to send a body that needs the peer's request budget.
     pub(crate) fn lacks_budget(&self) -> bool {
-        self.needs.values().any(|need| need.large > 0)
+        self.needs.values().any(|&large| large > 0)
     }
 
     /// Starts tracking the peer's acknowledgements for `mailbox`. Those for untracked mailboxes are
@@ -121,12 +107,6 @@ impl OutboundChannels {
 
     pub(crate) fn sent(&mut self, label: Label) {
         self.channels.entry(label.mailbox).or_default().end = label.number + 1;
-    }
-
-    /// Records that the message `label` was sent without its number, and uses `part` bytes of the
-    /// connection's window (§5.6.8).
-    pub(crate) fn count(&mut self, label: Label, part: usize) {
-        self.counted.push(label, part);
     }
 
     /// Returns the number after that of the last message sent to `mailbox`.
@@ -153,8 +133,7 @@ impl OutboundChannels {
 
     #[inline]
     pub(crate) fn is_busy(&self) -> bool {
-        !self.channels.is_empty()
-            && (!self.counted.is_empty() || self.channels.values().any(Carried::is_unsettled))
+        !self.channels.is_empty() && self.channels.values().any(Carried::is_unsettled)
     }
 
     pub(crate) fn take_receipt(&mut self, mailbox: MailboxId) -> Receipt {
@@ -163,32 +142,12 @@ impl OutboundChannels {
             .map_or_else(Receipt::default, |carried| carried.receipt.take())
     }
 
-    /// Applies the acknowledgements in a capacity report (`Room` frame). `more` counts the
-    /// unnumbered messages that it newly acknowledges, and `receipts` is the rest of its body.
-    /// Returns whether it acknowledges another message.
-    pub(crate) fn handle_report(
-        &mut self,
-        more: Report,
-        receipts: &[u8],
-    ) -> Result<bool, &'static str> {
-        let has_counted = more.settled > 0;
-        if has_counted {
-            self.counted.settle(more, &mut self.channels)?;
-            self.has_news = true;
-        }
-
-        match self.record {
-            Some(Record::Absent) => Ok(has_counted),
-            _ => self.hear(receipts),
-        }
-    }
-
     /// Applies the end of a capacity report (`Room` frame): the id of the peer's record of this
     /// sender, and acknowledgements of one-way messages. Returns whether they acknowledge at least
     /// one more message. The error names the violated protocol rule.
-    fn hear(&mut self, bytes: &[u8]) -> Result<bool, &'static str> {
+    pub(crate) fn hear(&mut self, bytes: &[u8]) -> Result<bool, &'static str> {
         let mut rest = Reader::new(bytes);
-        let Some(record) = rest.u64().map(|token| Record::Named(Token(token))) else {
+        let Some(record) = rest.u64().map(Token) else {
             return Ok(false);
         };
         if *self.record.get_or_insert(record) != record {

@@ -44,7 +44,8 @@ pub enum Event {
         /// The number of calls within which this one is nested.
         depth: u8,
     },
-    /// The peer has sent a one-way message, which gets no response.
+    /// The peer has sent a one-way message, which gets no response. A bare connection refuses such
+    /// messages, and never emits this.
     OneWay {
         /// The number of the method, as in [`Event::Request`].
         method_id: u16,

@@ -127,14 +127,6 @@ fn s5_4_5_a_taken_or_forbidden_slot_is_answered_overloaded() {
 }
 
 #[test]
-fn s5_6_the_timeout_of_a_one_way_message_is_ignored() {
-    let mut connection = beside_a_hand_written_peer(Config::default());
-    let one_way = frame(FrameHeader::new(Kind::OneWay, 0), &extension(0, 0), b"x");
-    deliver(&mut connection, start(), &one_way, usize::MAX);
-    assert!(matches!(events(&mut connection)[..], [Event::OneWay { .. }]));
-}
-
-#[test]
 fn s5_4_6_no_time_left_means_no_event() {
     let mut connection = beside_a_hand_written_peer(Config::default());
     for len in [1, 9_000] {

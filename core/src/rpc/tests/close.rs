@@ -195,7 +195,7 @@ fn s5_9_1_no_request_comes_after_a_go_away() {
                 if let Event::Request { id, .. } = event {
                     pair.b.respond(pair.now, id, Ok(b"done".into())).expect("open");
                 } else if let Event::OneWay { .. } = event {
-                    pair.b.settle_one_ways(pair.now, 1, 0);
+                    pair.b.settle_one_ways(pair.now, 1);
                 }
             }
             answers.extend(responses(events(&mut pair.a)));
@@ -204,7 +204,7 @@ fn s5_9_1_no_request_comes_after_a_go_away() {
         assert_eq!(answers.len(), calls.len(), "{answers:?}");
         assert!(answers.iter().all(|(_, result)| *result == Ok("done".into())), "{answers:?}");
         let kinds: Vec<Kind> =
-            parse(&pair.sent_by_a[hello(1).encode(&Config::default(), None).len()..])
+            parse(&pair.sent_by_a[hello(1).encode(&Config::default(), 0).len()..])
                 .iter()
                 .map(|(header, ..)| header.kind)
                 .collect();

@@ -714,7 +714,7 @@ fn s5_12_9_connections_of_one_node_share_its_budget() {
     let mut peers = [(); 2].map(|()| {
         let mut end = connection(1, Config::default());
         end.draw_on(&node);
-        let greeting = hello(2).encode(&Config::default(), None);
+        let greeting = hello(2).encode(&Config::default(), 0);
         deliver(&mut end, start(), &greeting, usize::MAX);
         deliver(&mut end, start(), &intern(0, "echo", "say"), usize::MAX);
         events(&mut end);

@@ -424,7 +424,7 @@ fn s5_10_5_a_longer_write_does_not_make_turns_longer() {
 
 #[test]
 fn s5_10_6_small_and_large_share() {
-    let mut pair = Pair::with_channels();
+    let mut pair = Pair::connected();
     pair.a.request(pair.now, request(&[1; 900_000])).expect("taken");
     // Small messages are queued faster than they are written.
     let mut small = 0;

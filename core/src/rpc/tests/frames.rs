@@ -35,6 +35,7 @@ fn script(large: &[&[u8]]) -> (Vec<u8>, impl Fn() -> End + use<>) {
     };
     let mut pair = Pair { b: fresh_b(), ..Pair::new() };
     pair.pump();
+    pair.exchange_tokens();
     let ids = inbound_ids(&events(&mut pair.a));
     let headers = Headers::new().with("trace", b"42").expect("small");
     let now = pair.now;
@@ -126,10 +127,11 @@ fn bodies_of_every_size_arrive_whole_and_aligned() {
 #[test]
 fn every_frame_begins_at_a_multiple_of_16() {
     let (stream, _) = script(&[&[7; 9_001]]);
-    let hello_len = hello(1).encode(&Config::default(), None).len();
+    let hello_len = hello(1).encode(&Config::default(), 0).len();
     let kinds: Vec<u8> =
         parse(&stream[hello_len..]).iter().map(|(header, ..)| header.kind.get()).collect();
-    assert_eq!(kinds, [3, 3, 5, 1, 2, 6, 4, 8, 1, 7, 9], "every kind, Intern before its first use");
+    let expected = [19, 3, 3, 5, 1, 2, 6, 4, 8, 1, 7, 9];
+    assert_eq!(kinds, expected, "every kind, Intern before its first use");
 }
 
 #[test]
@@ -274,6 +276,7 @@ fn s5_3_2_stamps_carry_causality_and_a_refused_one_is_counted() {
         pair.now,
     );
     pair.pump();
+    pair.exchange_tokens();
     let fast = later(pair.now, ahead);
     pair.a.try_one_way(fast, request(b"from ahead")).expect("taken");
     pair.pump();

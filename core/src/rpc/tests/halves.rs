@@ -277,9 +277,9 @@ fn held() -> (End, StreamRef, CallId) {
 /// Delivers the peer's hello, which releases the request. Returns the events, and the kind and end
 /// flag of each frame sent for the call.
 fn leaves(end: &mut End) -> (Vec<Event>, Vec<(Kind, bool)>) {
-    deliver(end, start(), &hello(2).encode(&Config::default(), None), usize::MAX);
+    deliver(end, start(), &hello(2).encode(&Config::default(), 0), usize::MAX);
     let heard = events(end);
-    let greeting = hello(1).encode(&Config::default(), None).len();
+    let greeting = hello(1).encode(&Config::default(), 0).len();
     let sent = parse(&drain(end, start())[greeting..]);
     let of_call =
         sent.iter().filter(|(header, ..)| matches!(header.kind, Kind::Request | Kind::Data));
@@ -350,7 +350,7 @@ fn s5_11_3_held_credit_comes_and_the_call_ends() {
     // Credit directly after the hello is accepted, and doubles the window.
     let (mut end, of, _) = held();
     let window = u64::from(WINDOW);
-    let greeting = hello(2).encode(&Config::default(), None);
+    let greeting = hello(2).encode(&Config::default(), 0);
     let credit = grant(FIRST, FLAG_FROM_CALLEE, 0, 2 * window);
     deliver(&mut end, start(), &[&greeting[..], &credit].concat(), usize::MAX);
     assert!(matches!(events(&mut end)[..], [Event::Connected(_)]));

@@ -9,7 +9,7 @@ fn s5_1_1_both_greet_at_once_and_hold_the_rest_until_the_peer_has() {
     let call = pair.a.request(pair.now, request(b"early")).expect("taken before the hello");
     pair.a.gossip(pair.now, b"news").expect("taken before the hello");
     let before = drain(&mut pair.a, pair.now);
-    assert_eq!(before, hello(1).encode(&Config::default(), None), "nothing but the hello leaves");
+    assert_eq!(before, hello(1).encode(&Config::default(), 0), "nothing but the hello leaves");
     deliver(&mut pair.b, pair.now, &before, usize::MAX);
     pair.pump();
 
@@ -66,7 +66,7 @@ fn s5_1_2_the_hello_says_who_where_and_within_which_limits() {
     assert_eq!(peer.version, STREAM_VERSION_MAX);
     assert_eq!(pair.b.peer(), Some(&peer));
 
-    let bytes = hello(1).encode(&Config::default(), None);
+    let bytes = hello(1).encode(&Config::default(), 0);
     assert_eq!(bytes[..8], MAGIC);
     assert_eq!(bytes.len() % 16, 0);
     assert_eq!(bytes[16..20], [1, 1, archive_format(), 4]);
@@ -78,7 +78,7 @@ fn s5_1_2_addresses_of_both_families_travel_and_what_follows_is_skipped() {
     for addr in ["[2001:db8::1]:9", "10.1.2.3:65535"] {
         let mut from = hello(2);
         from.addr = addr.parse().expect("an address");
-        let mut bytes = from.encode(&Config::default(), None);
+        let mut bytes = from.encode(&Config::default(), 0);
         // A later version's fields.
         let payload_len = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
         bytes.truncate(16 + payload_len as usize);
@@ -108,7 +108,7 @@ fn refusal(
     config: &Config,
     change: impl FnOnce(&mut Vec<u8>),
 ) -> Option<CloseReason> {
-    let mut bytes = theirs.encode(config, None);
+    let mut bytes = theirs.encode(config, 0);
     change(&mut bytes);
     let mut connection = connection(1, Config::default());
     deliver(&mut connection, start(), &bytes, usize::MAX);
@@ -143,15 +143,15 @@ fn s5_1_4_each_mismatch_is_named() {
 }
 
 #[test]
-fn s5_1_4_a_hello_needs_flags_2_and_8_and_no_other() {
+fn s5_1_4_a_hello_needs_flags_2_4_and_8_and_no_other() {
     for flags in 0..32 {
         for (own_id, peer_id) in [(1, 2), (2, 1)] {
-            let mut bytes = hello(peer_id).encode(&Config::default(), Some(7));
+            let mut bytes = hello(peer_id).encode(&Config::default(), 7);
             bytes[16 + 68] = flags;
             let mut connection = connection(own_id, Config::default());
             deliver(&mut connection, start(), &bytes, usize::MAX);
 
-            let is_served = flags & 2 != 0 && flags & 8 != 0;
+            let is_served = flags & 0b1110 == 0b1110;
             assert_eq!(connection.peer().is_some(), is_served, "flags {flags}");
             assert_eq!(closed(&mut connection), (!is_served).then_some(CloseReason::TooOld));
         }
@@ -161,8 +161,8 @@ fn s5_1_4_a_hello_needs_flags_2_and_8_and_no_other() {
 #[test]
 fn s5_15_1_a_hello_says_whether_it_is_a_guests() {
     for is_guest in [false, true] {
-        let bytes = Hello { is_guest, ..hello(2) }.encode(&Config::default(), None);
-        assert_eq!(bytes[16 + 68..16 + 76], [2 | 8 | u8::from(is_guest), 0, 0, 0, 0, 0, 0, 0]);
+        let bytes = Hello { is_guest, ..hello(2) }.encode(&Config::default(), 0);
+        assert_eq!(bytes[16 + 68..16 + 76], [2 | 4 | 8 | u8::from(is_guest), 0, 0, 0, 0, 0, 0, 0]);
         let mut connection = connection(1, Config::default());
         deliver(&mut connection, start(), &bytes, usize::MAX);
         assert_eq!(connection.peer().map(|peer| peer.is_guest), Some(is_guest));
@@ -233,7 +233,7 @@ fn s5_1_6_silence_ends_the_greeting() {
 #[test]
 fn s5_1_2_a_limit_beyond_all_that_can_be_read_is_none() {
     let mut connection = connection(1, Config::default());
-    let mut greeting = hello(2).encode(&Config::default(), None);
+    let mut greeting = hello(2).encode(&Config::default(), 0);
     greeting[16 + 52..16 + 56].fill(0xff);
     deliver(&mut connection, start(), &greeting, usize::MAX);
     let Some(Event::Connected(peer)) = connection.poll_event() else { panic!("it fits") };

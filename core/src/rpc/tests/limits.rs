@@ -71,6 +71,7 @@ fn s5_7_1_what_waited_for_the_hello_meets_the_peers_limits_then() {
     pair.b.respond(pair.now, ids[0], Ok(Body::EMPTY)).expect("open");
     pair.pump();
     assert_eq!(response(&mut pair.a).0, waits);
+    pair.exchange_tokens();
     let other = Request { method: "other", ..request(b"") };
     assert_eq!(pair.a.try_one_way(pair.now, other), Err(RequestError::TooManyMethods));
 }
@@ -181,6 +182,7 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
         let mut pair = Pair::with(small, Config::default());
         if is_connected {
             pair.pump();
+            pair.exchange_tokens();
             pair.a.try_one_way(pair.now, request(&[0; 100_000])).expect("it waits for the socket");
             let refused = pair.a.try_one_way(pair.now, request(&[0; 2_000]));
             assert_eq!(refused, Err(RequestError::Full));
@@ -193,6 +195,7 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
         assert_eq!(pair.a.calls_open(), 0);
         assert!(pair.a.queued_len() < before + 501_000);
         pair.pump();
+        pair.exchange_tokens();
         assert!(pair.a.try_one_way(pair.now, request(b"")).is_ok());
         assert!(pair.a.gossip(pair.now, &vec![0; 250_000]).is_ok());
     }

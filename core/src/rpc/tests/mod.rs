@@ -61,8 +61,18 @@ impl End {
         clock: Arc<SharedHlc>,
         now: Now,
     ) -> Self {
-        let (machine, receiver) = Connection::new(side, config, hello, clock, now);
+        let (mut machine, receiver) = Connection::new(side, config, hello, clock, now);
+        machine.carry_channels(0);
         Self { machine, receiver }
+    }
+
+    /// Confirms the oldest `count` one-way messages that have arrived, as a driver would.
+    pub(super) fn settle_one_ways(&mut self, now: Now, count: usize) {
+        for _ in 0..count {
+            let label = self.take_label().expect("a message has arrived");
+            let receipt = channel::Receipt { settled: label.number + 1, ..Default::default() };
+            self.send_receipt(now, label.mailbox, receipt);
+        }
     }
 
     /// Bytes of large requests and one-way messages of the peer that are held, whoever holds them.
@@ -148,19 +158,15 @@ impl Pair {
         pair.pump();
         assert!(matches!(events(&mut pair.a)[..], [Event::Connected(_)]));
         assert!(matches!(events(&mut pair.b)[..], [Event::Connected(_)]));
+        pair.exchange_tokens();
         pair
     }
 
-    /// Returns a connected pair with channels, so that A's one-way messages have no window.
-    pub(super) fn with_channels() -> Self {
-        let mut pair = Self::new();
-        pair.a.offer_channels(1);
-        pair.b.offer_channels(2);
-        pair.pump();
-        pair.b.name_record(channel::Token(1));
-        pair.pump();
-        drop((events(&mut pair.a), events(&mut pair.b)));
-        pair
+    /// Lets each end send the token that the other's one-way messages wait for.
+    pub(super) fn exchange_tokens(&mut self) {
+        self.a.name_record(channel::Token(1));
+        self.b.name_record(channel::Token(2));
+        self.pump();
     }
 
     /// Delivers bytes in both directions until neither end has output.
@@ -366,7 +372,7 @@ pub(super) fn intern(id: u16, service: &str, method: &str) -> Vec<u8> {
 /// One connection, past the hello, whose peer is written by hand and has named method 0.
 pub(super) fn beside_a_hand_written_peer(config: Config) -> End {
     let mut connection = connection(1, config);
-    let greeting = hello(2).encode(&Config::default(), None);
+    let greeting = hello(2).encode(&Config::default(), 0);
     deliver(&mut connection, start(), &greeting, usize::MAX);
     deliver(&mut connection, start(), &intern(0, "echo", "say"), usize::MAX);
     assert!(matches!(events(&mut connection)[..], [Event::Connected(_)]));

@@ -170,9 +170,11 @@ fn s5_9_8_a_stream_is_not_repeated_if_it_has_sent_a_chunk_or_may_have_run() {
 
 #[test]
 fn s5_9_4_a_drained_stream_stays_open_while_bytes_move_unless_a_side_leaves() {
-    let drain = Config::default().drain_timeout;
+    // With this keepalive, the drain's time ends before the peer counts as silent.
+    let config = Config { keepalive_timeout: 60 * SECOND, ..Config::default() };
+    let drain = config.drain_timeout;
     for is_leaving in [false, true] {
-        let mut pair = Pair::connected();
+        let mut pair = Pair::connected_with(config.clone(), config.clone());
         if is_leaving {
             pair.a.go_away(pair.now);
         }
@@ -190,25 +192,18 @@ fn s5_9_4_a_drained_stream_stays_open_while_bytes_move_unless_a_side_leaves() {
 }
 
 #[test]
-fn s5_8_1_a_side_that_only_receives_is_not_silent_unless_its_peer_is_old() {
-    for is_old in [false, true] {
-        let mut pair = Pair::new();
-        pair.a.offer_channels(1);
-        if !is_old {
-            pair.b.offer_channels(2);
-        }
-        pair.pump();
-        let (_, id) = pair.call(b"");
-        pair.b.respond(pair.now, id, Ok(Body::Owned(vec![0; 500_000].into()))).expect("open");
-        let mut silence = Duration::ZERO;
-        // Deliver the answer at 10 kB a second. The server's pings wait behind it.
-        for bytes in drain(&mut pair.b, pair.now).chunks(10_000) {
-            pair.now = later(pair.now, SECOND);
-            deliver(&mut pair.a, pair.now, bytes, usize::MAX);
-            pair.a_to_b();
-            silence = silence.max(pair.now.mono.since(pair.b.last_received()));
-        }
-        assert_eq!(silence > 2 * SECOND, is_old, "{silence:?}");
-        assert!(response(&mut pair.a).1.is_ok());
+fn s5_8_1_a_side_that_only_receives_is_not_silent() {
+    let mut pair = Pair::connected();
+    let (_, id) = pair.call(b"");
+    pair.b.respond(pair.now, id, Ok(Body::Owned(vec![0; 500_000].into()))).expect("open");
+    let mut silence = Duration::ZERO;
+    // Deliver the answer at 10 kB a second. The server's pings wait behind it.
+    for bytes in drain(&mut pair.b, pair.now).chunks(10_000) {
+        pair.now = later(pair.now, SECOND);
+        deliver(&mut pair.a, pair.now, bytes, usize::MAX);
+        pair.a_to_b();
+        silence = silence.max(pair.now.mono.since(pair.b.last_received()));
     }
+    assert!(silence <= 2 * SECOND, "{silence:?}");
+    assert!(response(&mut pair.a).1.is_ok());
 }

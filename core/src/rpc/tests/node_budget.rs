@@ -58,7 +58,7 @@ fn s5_12_9_the_worst_peers_together_hold_the_nodes_budget_and_no_more() {
         for _ in 0..PEERS {
             let mut end = connection(1, config.clone());
             end.draw_on(&node);
-            deliver(&mut end, start(), &hello(2).encode(&Config::default(), None), usize::MAX);
+            deliver(&mut end, start(), &hello(2).encode(&Config::default(), 0), usize::MAX);
             deliver(&mut end, start(), &intern(0, "echo", "say"), usize::MAX);
             events(&mut end);
             drain(&mut end, start());

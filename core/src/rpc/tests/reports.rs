@@ -1,10 +1,9 @@
-//! §5.6.8, §5.12.11: reports of room, which release large requests, and which acknowledge one-way
-//! messages by count if a side offers no channels.
+//! §5.6.8, §5.12.11: reports of room, which release large requests, and which carry the receipts of
+//! one-way messages.
 
 use super::*;
 use crate::rpc::channel::{Carrier, Channel, Lost, MailboxId, Message};
-use crate::rpc::flow::reports::Report;
-use crate::rpc::types::config::MAILBOX_WINDOW;
+use crate::rpc::flow::reports::TOTALS_LEN;
 use crate::rpc::types::sizes::charge_of;
 use crate::rpc::wire::frame::NO_TIMEOUT;
 
@@ -32,7 +31,7 @@ fn a_report_waits_for_the_write_of_the_answers_but_goes_alone_at_once() {
     assert_eq!(pair.b.flush(), Flush::AfterTurn);
 }
 
-/// A channel of A, which offers channels, to B, which offers none.
+/// A channel of A to B, a bare connection.
 struct Mail {
     pair: Pair,
     channel: Channel,
@@ -41,39 +40,32 @@ struct Mail {
 impl Mail {
     fn new() -> Self {
         let mut pair = Pair::new();
-        pair.a.offer_channels(1);
+        let clock = Arc::new(SharedHlc::new(Duration::from_millis(500)));
+        let (machine, receiver) =
+            Connection::new(Side::Acceptor, Arc::default(), hello(2), clock, start());
+        pair.b = End { machine, receiver };
         pair.pump();
         drop((events(&mut pair.a), events(&mut pair.b)));
-        assert!(!pair.a.has_channels() && pair.a.takes_channels());
 
         let mut channel = Channel::new(&Config::default(), MailboxId::of_service("echo"), 500);
         channel.attach(pair.now.mono, &mut pair.a);
         Self { pair, channel }
     }
 
-    /// Queues a message of `len` bytes that begins with `number`.
-    fn queue(&mut self, number: u32, len: usize) {
-        let mut body = number.to_le_bytes().to_vec();
-        body.resize(len, 0);
+    fn queue(&mut self, len: usize) {
+        let body = vec![0; len];
         let Request { service, method, fingerprint, headers, .. } = request(&[]);
         let name = MethodName { service, method, fingerprint };
         let message = Message { name, headers, body: body.into(), attachments: Vec::new() };
         self.channel.queue(self.pair.now.mono, message);
     }
 
-    /// Lets the channel send what fits, and returns the numbers that have come to B.
-    fn arrived(&mut self) -> Vec<u32> {
+    /// Lets the channel send what fits, and reads the receipts.
+    fn exchange(&mut self) {
         let Self { pair, channel } = self;
-        pair.pump();
-        channel.hear(pair.now.mono, &mut pair.a);
         channel.pump(pair.now, &mut Carrier::Connection(&mut pair.a));
         pair.pump();
-
-        let number = |event| match event {
-            Event::OneWay { body, .. } => body.first_chunk().copied().map(u32::from_le_bytes),
-            _ => None,
-        };
-        events(&mut pair.b).into_iter().filter_map(number).collect()
+        channel.hear(pair.now.mono, &mut pair.a);
     }
 }
 
@@ -82,51 +74,21 @@ fn room(totals: [u64; 3]) -> Vec<u8> {
 }
 
 #[test]
-fn s5_6_8_messages_of_any_size_reach_a_peer_without_channels_in_order() {
+fn s5_6_8_a_bare_connection_refuses_messages_of_any_size_and_their_sender_learns_it() {
     let mut mail = Mail::new();
-    for number in 0..300 {
-        mail.queue(number, [4, 200_000, 9_000, 8_000][number as usize % 4]);
+    for len in [4, 200_000, 9_000, 8_000].repeat(75) {
+        mail.queue(len);
+    }
+    for _ in 0..300 {
+        mail.exchange();
     }
 
-    let mut numbers = Vec::new();
-    while let batch @ [_, ..] = &mail.arrived()[..] {
-        mail.pair.b.settle_one_ways(mail.pair.now, batch.len() as u64, 0);
-        numbers.extend_from_slice(batch);
-    }
-    assert!(numbers.into_iter().eq(0..300));
-    assert_eq!((mail.channel.settled(), mail.channel.poll_loss()), (800, None));
+    let refused = Lost { code: Some(Code::UnknownService), ..Lost::new(300, Loss::Dropped) };
+    assert_eq!((mail.channel.settled(), mail.channel.poll_loss()), (800, Some(refused)));
+    assert!(events(&mut mail.pair.b).is_empty());
     assert!(!mail.pair.a.has_one_ways() && !mail.pair.b.has_one_ways());
     nothing_is_held(&mut mail.pair.b);
-}
-
-#[test]
-fn s5_6_8_a_count_settles_the_oldest_messages_and_a_drop_is_a_loss() {
-    let mut mail = Mail::new();
-    (0..20).for_each(|number| mail.queue(number, 896));
-    assert_eq!(mail.arrived().len(), 20);
-
-    mail.pair.b.settle_one_ways(mail.pair.now, 7, 3);
-    assert!(mail.arrived().is_empty(), "nothing is repeated");
-    assert_eq!(mail.channel.settled(), 510);
-    assert_eq!(mail.channel.poll_loss(), Some(Lost::new(3, Loss::Dropped)));
-}
-
-#[test]
-fn s5_6_8_no_more_than_a_window_is_sent_until_messages_begin() {
-    let mut pair = pair_of(Config::default());
-    let fill = |pair: &mut Pair| {
-        let mut count = 0;
-        while pair.a.try_one_way(pair.now, request(&[0; 896])).is_ok() {
-            count += 1;
-        }
-        count
-    };
-    assert_eq!(fill(&mut pair), MAILBOX_WINDOW / 1_024);
-    pair.call(b"calls pass");
-
-    pair.b.settle_one_ways(pair.now, 7, 3);
-    pair.pump();
-    assert_eq!(fill(&mut pair), 10);
+    mail.pair.call(b"calls pass");
 }
 
 #[test]
@@ -138,7 +100,7 @@ fn s5_9_2_a_slow_receiver_prolongs_the_drain() {
         pair.pump();
         assert!(!pair.a.is_closed() && !pair.b.is_closed());
         pair.pass(Duration::from_secs(4));
-        pair.b.settle_one_ways(pair.now, 1, 0);
+        pair.b.settle_one_ways(pair.now, 1);
     }
     pair.pump();
     assert_eq!(
@@ -193,19 +155,15 @@ fn s5_12_11_requests_that_are_given_up_or_refused_are_released() {
 #[test]
 fn s5_12_11_a_report_that_cannot_be_true_ends_the_connection() {
     let charge = u64::from(charge_of(9_000));
-    let short = frame(FrameHeader::new(Kind::Room, 0), &[], &[0; Report::LEN - 1]);
-    let longer = frame(FrameHeader::new(Kind::Room, 0), &[], &[0; Report::LEN + 8]);
+    let short = frame(FrameHeader::new(Kind::Room, 0), &[], &[0; TOTALS_LEN - 1]);
+    let longer = frame(FrameHeader::new(Kind::Room, 0), &[], &[0; TOTALS_LEN + 7]);
     for (frames, is_bad) in [
-        (vec![room([charge, 2, 2]), room([charge, 2, 2])], false),
+        (vec![room([charge, 0, 0]), room([charge, 0, 0])], false),
         (vec![longer], false),
         (vec![short], true),
         (vec![room([charge + 1, 0, 0])], true),
-        (vec![room([0, 3, 0])], true),
-        (vec![room([0, 1, 2])], true),
-        (vec![room([0, 0, 1])], true),
         (vec![room([u64::MAX; 3])], true),
-        (vec![room([charge, 1, 0]), room([charge - 1, 1, 0])], true),
-        (vec![room([0, 1, 0]), room([0, 0, 0])], true),
+        (vec![room([charge, 0, 0]), room([charge - 1, 0, 0])], true),
     ] {
         let mut pair = reporting();
         for len in [9_000, 1] {

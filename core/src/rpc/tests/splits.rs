@@ -26,7 +26,7 @@ fn caller() -> (End, Vec<CallId>) {
 fn script() -> Vec<(Kind, Vec<u8>)> {
     let ext = extension(0, NO_TIMEOUT);
     let [_, client_streaming, server_streaming, both_ways] = [0, 1, 2, 3].map(|at| FIRST + at);
-    let mut all = vec![(Kind::Unknown(0), hello(2).encode(&Config::default(), None))];
+    let mut all = vec![(Kind::Unknown(0), hello(2).encode(&Config::default(), 0))];
     let mut say = |kind, bytes| all.push((kind, bytes));
     say(Kind::Intern, intern(0, "echo", "say"));
     say(Kind::Intern, intern(1, "echo", "shout"));

@@ -90,7 +90,7 @@ impl fmt::Display for CloseReason {
             Self::DrainTimeout => f.write_str("not drained in time after a go-away"),
             Self::TooOld => f.write_str(
                 "the peer runs a release that is too old to form a cluster with this one: upgrade \
-                 it to 0.1.12 first, or stop all nodes and upgrade them together",
+                 it one release at a time, or stop all nodes and upgrade them together",
             ),
             Self::PeerUntrusted(why) => write!(f, "the peer is no longer trusted: {why}"),
             Self::LocalUntrusted(why) => write!(f, "the peer no longer trusts this node: {why}"),

@@ -14,7 +14,6 @@ use super::frame::{
     failed, lane_flags, micros,
 };
 use super::message::Message;
-use super::numbered::FLAG_NUMBERED;
 use super::transmit::Transmit;
 use crate::clock::Timestamp;
 use crate::rpc::types::body::Body;
@@ -225,7 +224,7 @@ impl FrameBuffer {
         // attachments, an empty table has to be written as a count of zero.
         let counted_table = if table.is_empty() { &[0][..] } else { table };
         let parts: [&[u8]; 6] = match header.kind {
-            Kind::OneWay if header.flags & FLAG_NUMBERED != 0 => {
+            Kind::OneWay => {
                 [&stamp, &timeout, &headers_len, headers.as_bytes(), counted_table, &numbered]
             }
             Kind::Data if message.stamp == NO_STAMP => [table, &[], &[], &[], &[], &[]],

@@ -86,13 +86,13 @@ const FIXED_LEN: usize = 80;
 const IS_GUEST: u32 = 1;
 /// The hello flag of a side that sends capacity reports, as `Room` frames (§5.12.11).
 const REPORTS_ROOM: u32 = 2;
-/// The hello flag that offers channels: numbered one-way messages that survive a reconnection
-/// (§5.6). The node's nonce then follows the cluster's name.
+/// The hello flag of a side with channels: numbered one-way messages that survive a reconnection
+/// (§5.6). The node's nonce follows the cluster's name.
 const HAS_CHANNELS: u32 = 4;
 /// The hello flag of a side that reads the stamps of `Data` and `Cancel` frames (§5.3.6).
 const READS_STREAM_STAMPS: u32 = 8;
 /// The flags that every hello must have (§5.1.4).
-const REQUIRED_FLAGS: u32 = REPORTS_ROOM | READS_STREAM_STAMPS;
+const REQUIRED_FLAGS: u32 = REPORTS_ROOM | HAS_CHANNELS | READS_STREAM_STAMPS;
 
 /// The fields of a hello that only the connection uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,8 +100,8 @@ pub(crate) struct Offer {
     /// The sender's `stream_reserve_max`: the bytes that it reserves for the initial receive
     /// windows of streams.
     pub(crate) reserve_max: u32,
-    /// The random number that identifies the sender's node, if the hello offers channels.
-    pub(crate) nonce: Option<u64>,
+    /// The random number that identifies the sender's node.
+    pub(crate) nonce: u64,
 }
 
 /// The result of accepting the peer's hello.
@@ -113,16 +113,14 @@ pub(crate) struct Accepted {
 }
 
 impl Hello {
-    /// Encodes the hello with the versions and limits from `config`. With a `nonce`, it offers
-    /// channels.
-    pub(crate) fn encode(&self, config: &Config, nonce: Option<u64>) -> Vec<u8> {
+    /// Encodes the hello with the versions and limits from `config`, and the node's `nonce`.
+    pub(crate) fn encode(&self, config: &Config, nonce: u64) -> Vec<u8> {
         let name = clip(&self.cluster, NAME_LEN_MAX);
         let ip = match self.addr.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
             IpAddr::V6(ip) => ip,
         };
-        let nonce = nonce.map(u64::to_le_bytes);
-        let nonce = nonce.as_ref().map_or(&[][..], |nonce| nonce);
+        let nonce = nonce.to_le_bytes();
         let len = FIXED_LEN + name.len() + nonce.len();
         let payload_len = u32::try_from(len).expect("the name was cut to 255 bytes");
         let name_len = u8::try_from(name.len()).expect("the name was cut to 255 bytes");
@@ -148,9 +146,6 @@ impl Hello {
         if self.is_guest {
             flags |= IS_GUEST;
         }
-        if !nonce.is_empty() {
-            flags |= HAS_CHANNELS;
-        }
         let reserve_max = config.stream_reserve_max;
         let windows = [config.response_window, config.request_budget, flags, 0, reserve_max];
         for limit in limits.into_iter().chain(windows) {
@@ -159,7 +154,7 @@ impl Hello {
 
         debug_assert_eq!(out.len(), PREFIX_LEN + FIXED_LEN, "the fixed part is as specified");
         out.extend_from_slice(name.as_bytes());
-        out.extend_from_slice(nonce);
+        out.extend_from_slice(&nonce);
         out.resize(padded(out.len()), 0);
         out
     }
@@ -271,7 +266,8 @@ impl Payload {
         let _zero = reader.u32()?;
         let reserve_max = reader.u32()?;
         let cluster = String::from_utf8_lossy(reader.take(usize::from(name_len))?).into_owned();
-        let nonce = if flags & HAS_CHANNELS != 0 { reader.u64() } else { None };
+        // A hello without the flag is refused, but must be read for the refusal to name its cause.
+        let nonce = if flags & HAS_CHANNELS != 0 { reader.u64()? } else { 0 };
 
         let peer = PeerHello {
             id,

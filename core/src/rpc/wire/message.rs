@@ -17,7 +17,7 @@ pub(crate) struct Message {
     pub(crate) content: Content,
     /// The largest chunk that a streaming request declares, in bytes; otherwise 0.
     pub(crate) chunk_len_max: u32,
-    /// The sequence number of a one-way message in its channel. Used only with `FLAG_NUMBERED`.
+    /// The sequence number of a one-way message in its channel; otherwise 0.
     pub(crate) number: u64,
 }
 

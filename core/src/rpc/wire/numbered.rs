@@ -2,12 +2,13 @@
 
 use alloc::vec::Vec;
 
+use super::frame::FrameHeader;
 use crate::id::{Epoch, NodeId, fnv1a};
 use crate::rpc::types::status::Code;
 use crate::wire::Reader;
 
-/// The `OneWay` flag that says that the message has a sequence number, and that its call id field
-/// holds a mailbox id.
+/// The flag of every `OneWay` frame: the message has a sequence number, and its call id field holds
+/// a mailbox id.
 pub(crate) const FLAG_NUMBERED: u8 = 0x01;
 /// The `OneWay` flag that says that the sender stores no earlier message of the channel, so the
 /// receiver may skip ahead to this one.
@@ -42,12 +43,19 @@ pub struct Label {
     pub is_oldest: bool,
 }
 
+impl Label {
+    /// Returns the label of a received `OneWay` frame whose extension holds `number`.
+    #[inline]
+    pub(crate) const fn of(header: FrameHeader, number: u64) -> Self {
+        Self { mailbox: MailboxId(header.call), number, is_oldest: header.flags & FLAG_OLDEST != 0 }
+    }
+}
+
 /// The key under which a receiver stores its record of one sender's message numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
     pub(crate) id: NodeId,
-    /// The random number in the sender's hello, or its epoch (start time) if the connection has no
-    /// numbered messages. It tells processes with the same node id apart.
+    /// The random number in the sender's hello. It tells processes with the same node id apart.
     pub(crate) nonce: u64,
     /// The epoch of the receiver's run (process lifetime). Channels to different runs are numbered
     /// independently.
@@ -58,14 +66,6 @@ pub struct Origin {
 /// messages it took from that sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token(pub(crate) u64);
-
-/// Whether the receiver keeps a record of this sender's message numbers, and that record's token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Record {
-    Named(Token),
-    /// The receiver runs a release without channels, and cannot recognise duplicates.
-    Absent,
-}
 
 /// A receiver's cumulative acknowledgement for one channel. The default acknowledges nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,6 +84,18 @@ pub struct Receipt {
 
 impl Receipt {
     pub(crate) const LEN: usize = 32;
+
+    /// Returns the receipt that refuses the message `number`, and all before it, with `code`.
+    pub(crate) fn refusing(number: u64, code: Code) -> Self {
+        let end = number.saturating_add(1);
+        Self {
+            settled: end,
+            refused_end: end,
+            refused_count: end,
+            code: Some(code),
+            ..Self::default()
+        }
+    }
 
     /// Returns the receipt with the flag that says that a message was dropped, and has to be
     /// resent.

@@ -10,7 +10,6 @@ use crate::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use crate::endpoint::{CONNECTIONS_MAX, NoConnection};
 use crate::id::Epoch;
 use crate::membership::{Certified, Config, Dialed, EVENTS_MAX};
-use crate::rpc::channel::MailboxId;
 use crate::rpc::{
     self, Body, Connection, Hello, Receiver, Request, Shape, Side, StreamRef, Transmit,
 };
@@ -66,14 +65,24 @@ impl Bench {
         let hello =
             Hello { cluster: cluster.into(), id: id(1), epoch, addr: addr(1), is_guest: false };
         let clock = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
-        let (connection, receiver) =
+        let (mut connection, receiver) =
             Connection::new(Side::Dialer, Arc::default(), hello, clock, self.now);
+        connection.carry_channels(7);
         Peer { socket, connection, receiver }
     }
 
     /// Returns a peer that has the stack's hello, and has sent nothing.
     fn greeted(&mut self) -> Peer {
         let mut peer = self.accept(&Config::lan().cluster);
+        self.outputs();
+        self.write(&mut peer);
+        peer
+    }
+
+    /// Returns a peer that has exchanged hellos with the stack, and has the token of its record.
+    fn connected(&mut self) -> Peer {
+        let mut peer = self.greeted();
+        self.read(&mut peer);
         self.outputs();
         self.write(&mut peer);
         peer
@@ -207,6 +216,8 @@ fn s5_14_3_nothing_is_handled_before_the_id_is_verified_and_nothing_is_lost() {
         bench.stack.membership_mut().set_certified(Certified::All);
         let mut peer = bench.greeted();
         peer.connection.gossip(bench.now, b"gossip").unwrap();
+        // The stack sends its token only to a verified peer, so this one makes a token up.
+        peer.connection.channels.hear(&[0; 8]).unwrap();
         peer.connection.try_one_way(bench.now, request(b"message")).unwrap();
         peer.connection.request(bench.now, request(b"call")).unwrap();
         bench.read(&mut peer);
@@ -231,64 +242,32 @@ fn s5_14_3_nothing_is_handled_before_the_id_is_verified_and_nothing_is_lost() {
 }
 
 #[test]
-fn s5_6_8_one_way_messages_wait_at_their_sender_until_they_are_polled() {
+fn s5_6_9_one_way_messages_are_confirmed_only_once_they_are_polled() {
     let mut bench = Bench::new();
-    let mut peer = bench.greeted();
-    let fill = |peer: &mut Peer, now| {
-        core::iter::from_fn(|| peer.connection.try_one_way(now, request(b"")).ok()).count()
-    };
-    let window = fill(&mut peer, bench.now);
+    let mut peer = bench.connected();
+    for _ in 0..100 {
+        peer.connection.try_one_way(bench.now, request(b"")).unwrap();
+    }
 
     bench.read(&mut peer);
     bench.write(&mut peer);
-    assert_eq!(fill(&mut peer, bench.now), 0);
+    assert!(peer.connection.has_one_ways());
 
-    assert_eq!(bench.events().len(), window);
+    assert_eq!(bench.events().len(), 100);
     bench.write(&mut peer);
-    assert_eq!(fill(&mut peer, bench.now), window);
+    assert!(!peer.connection.has_one_ways());
 }
 
 #[test]
-fn s5_6_8_a_peer_without_channels_gets_messages_and_confirms_them_by_count() {
+fn s5_8_1_a_stack_that_only_reads_sends_heartbeats() {
     let mut bench = Bench::new();
-    let mut peer = bench.greeted();
+    let mut peer = bench.connected();
+
+    bench.wait(secs(2));
+    peer.connection.request(bench.now, request(&[0; 5_000])).unwrap();
     bench.read(&mut peer);
-    for _ in 0..3 {
-        bench.stack.one_way(bench.now, id(1), MailboxId::SHARED, request(b"")).unwrap();
-    }
     bench.outputs();
-    bench.write(&mut peer);
-    let events = core::iter::from_fn(|| peer.connection.poll_event());
-    assert_eq!(events.filter(|event| matches!(event, rpc::Event::OneWay { .. })).count(), 3);
-
-    peer.connection.settle_one_ways(bench.now, 2, 0);
-    bench.read(&mut peer);
-    bench.stack.handle_error(bench.now, peer.socket);
-    let events = bench.events();
-    assert!(matches!(events[..], [Event::MessagesLost { lost, .. }] if lost.count == 1));
-}
-
-#[test]
-fn s5_8_1_a_stack_that_only_reads_sends_heartbeats_to_a_peer_with_channels() {
-    for has_channels in [true, false] {
-        let mut bench = Bench::new();
-        let mut peer = bench.accept(&Config::lan().cluster);
-        if has_channels {
-            peer.connection.offer_channels(7);
-        }
-        bench.read(&mut peer);
-        bench.outputs();
-        bench.write(&mut peer);
-        bench.outputs();
-        bench.write(&mut peer);
-        assert_eq!(peer.connection.has_channels(), has_channels);
-
-        bench.wait(secs(2));
-        peer.connection.request(bench.now, request(&[0; 5_000])).unwrap();
-        bench.read(&mut peer);
-        bench.outputs();
-        assert_eq!(bench.stack.unsent(peer.socket).is_some(), has_channels);
-    }
+    assert!(bench.stack.unsent(peer.socket).is_some());
 }
 
 #[test]

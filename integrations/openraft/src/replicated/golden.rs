@@ -248,7 +248,15 @@ async fn a_stopped_group_of_each_release_continues() {
         let folder = copy_logs(release, &[1, 2, 3]);
         assert_restarts(&start_group(folder.path(), Settings::default()).await).await;
     };
-    let releases = ["bfe90230", "932c2604", "999ba6f9", "89a30c8b", "75c9c8e8"];
+    let releases = [
+        "bfe90230",
+        "932c2604",
+        "999ba6f9",
+        "89a30c8b",
+        "75c9c8e8",
+        "2667ce1b",
+        "2667ce1b/migrated",
+    ];
     futures_util::future::join_all(releases.map(restart)).await;
 }
 
@@ -274,11 +282,13 @@ async fn a_backup_of_the_release_is_recovered_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_starts_on_a_file_that_the_release_has_recovered() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let from = golden("c5a69bc1", "recovered.redb");
-    let to = folder.path().join("1.redb");
-    std::fs::copy(from, to).expect("copied");
-    assert_continues(&start_group(folder.path(), Settings::default()).await).await;
+    let start = async |release| {
+        let folder = tempfile::tempdir().expect("a folder");
+        let to = folder.path().join("1.redb");
+        std::fs::copy(golden(release, "recovered.redb"), to).expect("copied");
+        assert_continues(&start_group(folder.path(), Settings::default()).await).await;
+    };
+    tokio::join!(start("c5a69bc1"), start("2667ce1b"));
 }
 
 /// `shard.txt` has the name of the service, and the key and the value of a call's header.

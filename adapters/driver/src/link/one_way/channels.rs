@@ -175,20 +175,15 @@ impl Link {
 
     /// Sends the peer the id of the record in which this node tracks the peer's one-way message
     /// numbers, since the peer's messages wait for that id. `connect` finds or creates the record.
-    /// Returns the record's key and whether the peer numbers its messages, or `None` before its
-    /// hello.
-    pub(crate) fn name_record(
-        &self,
-        connect: impl FnOnce(Origin) -> Token,
-    ) -> Option<(Origin, bool)> {
+    /// Returns the record's key, or `None` before the peer's hello.
+    pub(crate) fn name_record(&self, connect: impl FnOnce(Origin) -> Token) -> Option<Origin> {
         let origin = self.state.lock().machine.origin()?;
         let token = connect(origin);
-        let mut state = self.state.lock();
-        state.machine.name_record(token);
-        Some((origin, state.machine.has_channels()))
+        self.state.lock().machine.name_record(token);
+        Some(origin)
     }
 
-    pub(crate) fn take_labels(&self, labels: &mut VecDeque<Option<Label>>) {
+    pub(crate) fn take_labels(&self, labels: &mut VecDeque<Label>) {
         self.state.lock().machine.take_labels(labels);
     }
 
@@ -197,14 +192,6 @@ impl Link {
     pub(crate) fn send_receipt(&self, now: Now, mailbox: MailboxId, receipt: Receipt) {
         let mut state = self.state.lock();
         state.machine.send_receipt(now, mailbox, receipt);
-        state.used_at = now.mono;
-    }
-
-    /// Acknowledges one-way messages to a peer that does not number them: `begun` handlers have
-    /// started, and `dropped` messages will never run.
-    pub(crate) fn settle_one_ways(&self, now: Now, begun: u64, dropped: u64) {
-        let mut state = self.state.lock();
-        state.machine.settle_one_ways(now, begun, dropped);
         state.used_at = now.mono;
     }
 }

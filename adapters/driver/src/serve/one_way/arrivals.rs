@@ -1,23 +1,22 @@
 //! [`Arrivals`]: delivers the one-way messages that arrive on one link to the mailboxes (receive
 //! queues) kept for its peer (`docs/protocol.md` §5.6.3).
 //!
-//! A message's *label* has its mailbox and its number. A peer without channels sends none (§5.6.8).
-//! Only the holder of a mailbox's *claim* may start its messages, which keeps them in order. A
-//! *visit* is a series of consecutive messages of one batch to the same mailbox.
+//! A message's *label* has its mailbox and its number. Only the holder of a mailbox's *claim* may
+//! start its messages, which keeps them in order. A *visit* is a series of consecutive messages of
+//! one batch to the same mailbox.
 //!
 //! A *receipt* acknowledges all messages of a mailbox up to a number, and has a flag that asks the
-//! peer to send dropped ones again. Messages without a label are acknowledged by two *counts*:
-//! started and dropped. The peer does not learn why such a message was dropped.
+//! peer to send dropped ones again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use chinwag_core::__driver::rpc::channel::{Arrival, Label, Origin, Receipt};
-use chinwag_core::rpc::{Code, MailboxId};
+use chinwag_core::rpc::MailboxId;
 use chinwag_core::time::Now;
 
-use super::mailbox::{Confirm, Mailbox, Outcome};
-use super::mailbox_task::{Counts, MailboxTask};
+use super::mailbox::{Mailbox, Outcome};
+use super::mailbox_task::MailboxTask;
 use super::starter::{ReceivedRequest, start};
 use crate::link::handle::Link;
 use crate::link::handle::PeerMethod;
@@ -30,19 +29,13 @@ pub(in crate::serve) struct Arrivals {
     /// The key of the record that holds the peer's mailboxes. It is set from the peer's hello until
     /// the link closes.
     origin: Option<Origin>,
-    /// Whether the peer numbers its messages.
-    has_labels: bool,
     /// The labels of the messages that are still to be delivered, in the order of their arrival.
-    labels: VecDeque<Option<Label>>,
-    /// The mailboxes to which this link has brought messages. They send their receipts over it if
-    /// the peer numbers its messages.
+    labels: VecDeque<Label>,
+    /// The mailboxes to which this link has brought messages. They send their receipts over it.
     mailboxes: BTreeMap<MailboxId, Arc<Mailbox>>,
     /// A cache of method names, indexed by the number that the peer has given each method.
     methods: Vec<Option<Arc<PeerMethod>>>,
     visit: Option<Visit>,
-    /// The unnumbered messages of this batch that have started or were dropped, to be acknowledged
-    /// when the batch ends.
-    counts: Counts,
 }
 
 /// The delivery state for consecutive messages of one batch to the same mailbox. One receipt
@@ -52,8 +45,7 @@ struct Visit {
     mailbox: Arc<Mailbox>,
     /// Whether this link holds the mailbox's claim.
     has_claim: bool,
-    /// Whether a numbered message was dropped, so that the receipt must make the peer send it
-    /// again.
+    /// Whether a message was dropped, so that the receipt must make the peer send it again.
     has_dropped: bool,
     /// The number and result of the last message that was started inline. It is recorded for the
     /// receipt when the mailbox is next locked.
@@ -76,12 +68,10 @@ impl Arrivals {
             shared,
             link,
             origin: None,
-            has_labels: false,
             labels: VecDeque::new(),
             mailboxes: BTreeMap::new(),
             methods: Vec::new(),
             visit: None,
-            counts: Counts::default(),
         }
     }
 
@@ -89,9 +79,7 @@ impl Arrivals {
     /// which its one-way messages wait for. Call it once the peer's hello is accepted.
     #[cold]
     pub(in crate::serve) fn connect(&mut self) {
-        let named = self.link.name_record(|origin| self.shared.mailboxes.connect(origin));
-        self.origin = named.map(|(origin, _)| origin);
-        self.has_labels = named.is_some_and(|(_, has_labels)| has_labels);
+        self.origin = self.link.name_record(|origin| self.shared.mailboxes.connect(origin));
     }
 
     /// Starts a one-way message's handler inline, or queues the message in its mailbox. Discards a
@@ -104,12 +92,12 @@ impl Arrivals {
         short: Option<&Arc<dyn RegisteredMethod>>,
         received: ReceivedRequest,
     ) -> Delivery {
-        if self.has_labels && self.labels.is_empty() {
+        if self.labels.is_empty() {
             self.link.take_labels(&mut self.labels);
         }
-        let label = self.labels.pop_front().flatten();
+        let Some(label) = self.labels.pop_front() else { return Delivery::NotTaken };
 
-        let id = label.map_or(MailboxId::SHARED, |label| label.mailbox);
+        let id = label.mailbox;
         if self.visit.as_ref().is_none_or(|visit| visit.id != id) {
             self.end_visit(now);
             self.visit = self.begin_visit(id);
@@ -118,17 +106,14 @@ impl Arrivals {
         // Drop the message if the peer has too many mailboxes, or has not announced the method.
         let method = method_of(&mut self.methods, &self.link, method_id);
         let (Some(visit), Some(method)) = (&mut self.visit, method) else {
-            match label {
-                Some(_) => self.link.send_receipt(now, id, Receipt::default().dropped()),
-                None => self.counts.add(Some(Code::Overloaded)),
-            }
+            self.link.send_receipt(now, id, Receipt::default().dropped());
             return Delivery::NotTaken;
         };
 
         // Take only the next number. The receipt answers a duplicate, and reports a message that
         // has skipped a number as dropped. Locking also records the previous message's result.
         let mut queue = visit.mailbox.lock(visit.last.take());
-        let arrival = label.map_or(Arrival::Next, |label| queue.intake.judge(label));
+        let arrival = queue.intake.judge(label);
         if arrival != Arrival::Next {
             visit.has_dropped |= arrival == Arrival::Early;
             return Delivery::NotTaken;
@@ -143,36 +128,22 @@ impl Arrivals {
         let handlers = &visit.mailbox.handlers;
         let may_begin = visit.has_claim && queue.is_empty() && handlers.have_room();
         if may_begin && let Some(registered) = short {
-            if let Some(label) = label {
-                queue.intake.take(label);
-            }
+            queue.intake.take(label);
             // The handler is user code, so it runs with the mailbox unlocked.
             drop(queue);
             // A handler that starts inline holds neither a serial permit nor one of `handlers_max`.
             let refusal = start(&self.shared, handlers, registered, received, None, None);
-            match label {
-                Some(label) => visit.last = Some((label.number, refusal)),
-                None => self.counts.add(refusal),
-            }
+            visit.last = Some((label.number, refusal));
             return Delivery::InPlace;
         }
 
-        let confirm = match label {
-            Some(label) => Confirm::Number(label.number),
-            None => Confirm::Count(Arc::downgrade(&self.link)),
-        };
-        if self.shared.mailboxes.push(&mut queue, method, received, confirm) {
-            if let Some(label) = label {
-                queue.intake.take(label);
-            }
+        if self.shared.mailboxes.push(&mut queue, method, received, label.number) {
+            queue.intake.take(label);
             return Delivery::Queued;
         }
 
-        // There is no memory for the message. The peer repeats a numbered one, and loses any other.
-        match label {
-            Some(_) => visit.has_dropped = true,
-            None => self.counts.add(Some(Code::Overloaded)),
-        }
+        // There is no memory for the message, so the peer has to repeat it.
+        visit.has_dropped = true;
         Delivery::NotTaken
     }
 
@@ -183,9 +154,7 @@ impl Arrivals {
             Some(mailbox) => mailbox.clone(),
             None => {
                 let mailbox = self.shared.mailboxes.of(self.origin?, id)?;
-                if self.has_labels {
-                    mailbox.attach(&self.link);
-                }
+                mailbox.attach(&self.link);
                 self.mailboxes.insert(id, mailbox.clone());
                 mailbox
             }
@@ -225,7 +194,6 @@ impl Arrivals {
         if self.visit.is_some() {
             self.end_visit(now);
         }
-        self.counts.report(&self.link, now);
     }
 
     /// Detaches the closed link from the peer's mailboxes. Queued messages are still handled.

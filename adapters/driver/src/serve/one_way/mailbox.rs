@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use chinwag_core::__driver::rpc::channel::{Intake, Origin, Receipt, Records, Token};
@@ -49,8 +49,8 @@ pub(super) struct Queue {
     pub(super) is_claimed: bool,
     entries: VecDeque<Queued>,
     len: usize,
-    /// The open links that have brought numbered messages to this mailbox. Every receipt is sent on
-    /// all of them.
+    /// The open links that have brought messages to this mailbox. Every receipt is sent on all of
+    /// them.
     links: Arc<[Arc<Link>]>,
 }
 
@@ -59,18 +59,10 @@ pub(super) struct Queue {
 pub(super) struct Queued {
     pub(super) method: Arc<PeerMethod>,
     pub(super) received: ReceivedRequest,
-    pub(super) confirm: Confirm,
+    /// The number of the message in its channel.
+    pub(super) number: u64,
     /// The bytes charged to the mailbox for this message, including overhead.
     len: usize,
-}
-
-/// The way to tell a sender that its one-way message has started or was refused.
-pub(super) enum Confirm {
-    /// Send a receipt that covers this message number.
-    Number(u64),
-    /// Add to the counts reported on the link that brought the message, because the sender does not
-    /// number its messages.
-    Count(Weak<Link>),
 }
 
 /// The result of starting a one-way message: its number, and the error code if it was refused.
@@ -117,7 +109,7 @@ impl Mailboxes {
         queue: &mut Queue,
         method: &Arc<PeerMethod>,
         mut received: ReceivedRequest,
-        confirm: Confirm,
+        number: u64,
     ) -> bool {
         // Only a small body is charged to the mailbox. A large body has a buffer of its own, which
         // is charged to the connection's request budget.
@@ -130,10 +122,8 @@ impl Mailboxes {
         }
 
         // The first message also pays for the mailbox's task, and for what remains of its link if
-        // that closes. So does an unnumbered message whose link is not that of the one before it.
-        let is_overhead_paid =
-            queue.entries.back().is_some_and(|last| last.confirm.covers(&confirm));
-        if !is_overhead_paid {
+        // that closes.
+        if queue.entries.is_empty() {
             len += MAILBOX_HELD;
         }
 
@@ -146,7 +136,7 @@ impl Mailboxes {
         }
         self.len.fetch_add(len, Relaxed);
         queue.len += len;
-        queue.entries.push_back(Queued { method: method.clone(), received, confirm, len });
+        queue.entries.push_back(Queued { method: method.clone(), received, number, len });
         true
     }
 
@@ -221,17 +211,6 @@ impl Queue {
     fn shrink(&mut self) {
         if self.entries.is_empty() {
             self.entries.shrink_to(if self.links.is_empty() { 0 } else { 4 });
-        }
-    }
-}
-
-impl Confirm {
-    /// Returns whether `other`, of a new message, refers to no other link than `self`, of the
-    /// message before it. Otherwise the new message is charged for its link's memory.
-    fn covers(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Count(one), Self::Count(other)) => one.ptr_eq(other),
-            (_, other) => matches!(other, Self::Number(_)),
         }
     }
 }

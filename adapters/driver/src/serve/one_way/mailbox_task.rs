@@ -1,18 +1,16 @@
 //! [`MailboxTask`]: starts the handlers of a mailbox's queued one-way messages, and acknowledges
 //! them to the sender.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use chinwag_core::__driver::rpc::channel::Receipt;
-use chinwag_core::rpc::Code;
-use chinwag_core::time::{Instant, Now};
+use chinwag_core::time::Instant;
 
-use super::mailbox::{Confirm, Mailbox, Queued};
+use super::mailbox::{Mailbox, Queued};
 use super::starter::{HandlerStarter, Pause};
 use crate::base::limits::RECEIPT_INTERVAL;
 use crate::life::owned_task::OwnedTask;
 use crate::life::unfinished::Work;
-use crate::link::handle::Link;
 use crate::shared::SharedRef;
 
 /// The task that starts a mailbox's queued one-way messages in order, and ends when the mailbox is
@@ -20,21 +18,10 @@ use crate::shared::SharedRef;
 pub(super) struct MailboxTask {
     shared: SharedRef,
     mailbox: Arc<Mailbox>,
-    /// The link that brought the last unnumbered message. `counts` is still to be reported on it.
-    link: Weak<Link>,
-    counts: Counts,
     /// The earliest time for the next receipt while only short handlers run.
     report_at: Instant,
     has_emptied: bool,
     _work: Work,
-}
-
-/// Counts of the one-way messages that have started or were dropped since the last report to their
-/// sender. Used for a sender that does not number its messages.
-#[derive(Default)]
-pub(super) struct Counts {
-    begun: u64,
-    dropped: u64,
 }
 
 impl MailboxTask {
@@ -44,8 +31,6 @@ impl MailboxTask {
         let task = Self {
             shared: shared.clone(),
             mailbox,
-            link: Weak::new(),
-            counts: Counts::default(),
             report_at: Instant::ZERO,
             has_emptied: false,
             _work: shared.node.one_ways_in.begin(),
@@ -57,10 +42,10 @@ impl MailboxTask {
     async fn run(mut self) {
         let mut starter = HandlerStarter::new(&self.shared, self.mailbox.handlers.clone());
 
-        // The result of each numbered message is recorded by the next `pop`, under the same lock.
+        // The result of each message is recorded by the next `pop`, under the same lock.
         let mut last = None;
         while let Some(queued) = self.shared.mailboxes.pop(&self.mailbox, last.take()) {
-            let Queued { method, received, confirm, .. } = queued;
+            let Queued { method, received, number, .. } = queued;
 
             if starter.should_yield() {
                 // Each receipt lets the sender send more. After short handlers they are rationed,
@@ -72,24 +57,12 @@ impl MailboxTask {
             }
 
             let refusal = starter.start(method.name(), received, |pause| self.report(pause)).await;
-            match confirm {
-                Confirm::Number(number) => last = Some((number, refusal)),
-                Confirm::Count(link) => self.count(link, refusal),
-            }
+            last = Some((number, refusal));
         }
 
         // The last `pop` has released the claim, so `drop` must not discard later messages.
         self.has_emptied = true;
         self.report(Pause::Begins);
-    }
-
-    /// Counts an unnumbered message from `link`. The counts for another link are reported first.
-    fn count(&mut self, link: Weak<Link>, refusal: Option<Code>) {
-        if !link.ptr_eq(&self.link) {
-            self.report(Pause::Begins);
-            self.link = link;
-        }
-        self.counts.add(refusal);
     }
 
     /// Tells the sender which messages have started or were refused. With `Pause::Moving`, the
@@ -100,13 +73,6 @@ impl MailboxTask {
         let is_moving = pause == Pause::Moving;
         let adapt = |receipt: Receipt, _| if is_moving { receipt.moving() } else { receipt };
         self.mailbox.report(now, None, adapt);
-
-        let mut counts = std::mem::take(&mut self.counts);
-        if let Some(link) = self.link.upgrade()
-            && counts.report(&link, now)
-        {
-            link.task_waker.wake();
-        }
     }
 }
 
@@ -114,26 +80,5 @@ impl MailboxTask {
 impl Drop for MailboxTask {
     fn drop(&mut self) {
         while !self.has_emptied && self.shared.mailboxes.pop(&self.mailbox, None).is_some() {}
-    }
-}
-
-impl Counts {
-    pub(super) fn add(&mut self, refusal: Option<Code>) {
-        match refusal {
-            None => self.begun += 1,
-            Some(_) => self.dropped += 1,
-        }
-    }
-
-    /// Queues the counts on `link` as an acknowledgement, and resets them. Returns whether any was
-    /// nonzero.
-    #[inline]
-    pub(super) fn report(&mut self, link: &Link, now: Now) -> bool {
-        let Self { begun, dropped } = std::mem::take(self);
-        let has_any = begun + dropped > 0;
-        if has_any {
-            link.settle_one_ways(now, begun, dropped);
-        }
-        has_any
     }
 }

@@ -150,3 +150,11 @@ fn layouts_keep_their_hashes_and_their_file() {
     assert_eq!(crate::layouts::without_signatures(&text), recorded);
     check_layouts::<ShopService>(file).expect("nothing has changed");
 }
+
+#[test]
+fn the_lines_for_parameters_and_errors_do_not_change() {
+    let file = golden("2667ce1b/shop.layouts");
+    let recorded = std::fs::read_to_string(&file).expect("golden");
+    assert_eq!(layouts_text::<ShopService>().expect("a service"), recorded);
+    check_layouts::<ShopService>(file).expect("nothing has changed");
+}

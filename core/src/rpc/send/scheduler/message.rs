@@ -18,11 +18,6 @@ pub(crate) enum Owner {
     Mailbox(MailboxId),
 }
 
-impl Owner {
-    /// The key of the one send queue for all one-way messages that carry no sequence number.
-    pub(crate) const UNNUMBERED: Self = Self::Mailbox(MailboxId::SHARED);
-}
-
 impl From<StreamRef> for Owner {
     fn from(stream: StreamRef) -> Self {
         match stream {

@@ -13,8 +13,8 @@
 //! In a *final* state every call has ended, every channel is flushed, and the connection is still
 //! open. A state is *stuck* if no final state can be reached from it without cancelling a call. A
 //! lost, repeated or reordered one-way message also makes a state stuck, as does a refused call in
-//! a strict story. So does a message that its channel counts as settled before its handler has
-//! started.
+//! a story that allows none. So does a message that its channel counts as settled before its
+//! handler has started.
 //!
 //! The story in which both ends wait for a stream's slot has more states than `--states-max`
 //! allows. In that story, the search finds only total deadlocks.

@@ -200,10 +200,17 @@ fn s5_13_6_a_message_in_the_same_write_as_the_hello_is_checked_too() {
             machine.poll_transmit(now, &mut out);
             out.slices().flatten().copied().collect::<Vec<u8>>()
         };
-        let hello = sent_by(&mut machine(rpc::Side::Acceptor, &far).0);
-        let (mut attacker, mut receiver) = machine(rpc::Side::Dialer, &near);
-        receiver.buffer()[..hello.len()].copy_from_slice(&hello);
-        attacker.handle_received(now, &mut receiver, hello.len());
+        let greeted = |side, of: &Node, bytes: &[u8]| {
+            let (mut machine, mut receiver) = machine(side, of);
+            receiver.buffer()[..bytes.len()].copy_from_slice(bytes);
+            machine.handle_received(now, &mut receiver, bytes.len());
+            machine
+        };
+
+        // A message waits for the peer's hello and token, so the attacker makes those up.
+        let hello = sent_by(&mut machine(rpc::Side::Dialer, &near).0);
+        let hello_and_token = sent_by(&mut greeted(rpc::Side::Acceptor, &far, &hello));
+        let mut attacker = greeted(rpc::Side::Dialer, &near, &hello_and_token);
         attacker.try_one_way(now, request(b"", rpc::Shape::UNARY)).expect("queued");
         let bytes = sent_by(&mut attacker);
 

@@ -154,7 +154,7 @@ pub(super) struct ChannelReceiver {
 impl ChannelReceiver {
     /// Sends the peer the token that its channel waits for (§5.6.4).
     pub(super) fn connect(machine: &mut Connection) {
-        let origin = machine.origin().expect("the peer has offered channels");
+        let origin = machine.origin().expect("the hello has arrived");
         machine.name_record(Records::<()>::new(&Config::default(), 0).connect(origin));
     }
 
@@ -162,7 +162,7 @@ impl ChannelReceiver {
     /// duplicate or a dropped message only gets a receipt.
     pub(super) fn take(&mut self, now: Now, machine: &mut Connection, body: &[u8]) -> bool {
         machine.take_labels(&mut self.labels);
-        let label = self.labels.pop_front().flatten().expect("each message is numbered");
+        let label = self.labels.pop_front().expect("each message is numbered");
 
         let receipt = match self.intake.judge(label) {
             // The story asks for this message to be dropped, and it has not been dropped yet.

@@ -21,7 +21,7 @@ use chinwag_sim::__internals::base::time::SimTime;
 use super::super::digest::Digest;
 use super::Search;
 use super::channel::{ChannelReceiver, ChannelSender};
-use super::stories::{Ask, Ends, Story};
+use super::stories::{Ask, Story};
 use super::summary::{Act, EndSummary, PipeSummary, Summary, next_timer};
 
 /// The most attempts of an `Ask::Stubborn` call, which is retried when it fails. The search reaches
@@ -108,17 +108,16 @@ impl End {
         let clock = Arc::new(SharedHlc::new(DRIFT_MAX_DEFAULT));
         let config = Arc::new(story.config.clone());
         let (mut machine, receiver) = Connection::new(side, config, hello, clock, now);
+        machine.carry_channels(id.get());
         machine.stop_stamps();
 
         let mut app =
             App { drops_left: search.drops, is_strict: story.is_strict, ..App::default() };
-        if story.channels.contains(side) {
-            machine.offer_channels(id.get());
-        }
-        if story.channels == Ends::Both {
+        let sends = |at: usize| story.asks[at].iter().any(|ask| matches!(ask, Ask::Send { .. }));
+        if sends(1 - at) {
             app.receiver = Some(ChannelReceiver::default());
         }
-        if story.asks[at].iter().any(|ask| matches!(ask, Ask::Send { .. })) {
+        if sends(at) {
             app.sender = Some(ChannelSender::new(&story.config));
         }
 
@@ -284,11 +283,10 @@ impl End {
     }
 
     fn answer(&mut self, now: Now) {
-        if let Some(letter) = self.app.letters.pop_front() {
-            match &mut self.app.receiver {
-                Some(receiver) => receiver.settle(now, &mut self.machine, &letter),
-                None => self.machine.settle_one_ways(now, 1, 0),
-            }
+        if let Some(receiver) = &mut self.app.receiver
+            && let Some(letter) = self.app.letters.pop_front()
+        {
+            receiver.settle(now, &mut self.machine, &letter);
             self.app.kept.push_back(letter);
             return;
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chinwag_core::rpc::{Config, Side};
+use chinwag_core::rpc::Config;
 
 /// A flow-control bug that the patch of the same name in `tests/planted/credit` plants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -19,7 +19,7 @@ pub enum Defect {
     NoReserve,
     /// Calls that wait for capacity count against the limit on bytes that wait for the socket.
     OneLimitForAll,
-    /// One-way messages still occupy their window after their handlers have begun.
+    /// One-way messages stay unconfirmed after their handlers have begun.
     WindowStaysShut,
     /// A sender that waits for request budget does not ask its peer for a capacity report.
     NobodyAsks,
@@ -60,20 +60,6 @@ pub(super) enum Ask {
     Send { len: usize, is_dropped: bool },
 }
 
-/// The ends of a connection that use a feature of the protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ends {
-    Neither,
-    Dialer,
-    Both,
-}
-
-impl Ends {
-    pub(super) fn contains(self, side: Side) -> bool {
-        self == Self::Both || (self == Self::Dialer && side == Side::Dialer)
-    }
-}
-
 /// A scenario of the search: the configuration of both ends, and the calls that each makes.
 #[derive(Clone, Debug)]
 pub struct Story {
@@ -84,8 +70,6 @@ pub struct Story {
     pub(super) asks: [&'static [Ask]; 2],
     /// Whether the scenario succeeds only if no call fails.
     pub(super) is_strict: bool,
-    /// The ends that offer channels (§5.6).
-    pub(super) channels: Ends,
     /// The planted defect that makes this scenario get stuck, if there is one.
     pub needs: Option<Defect>,
 }
@@ -136,7 +120,6 @@ fn of_calls() -> Vec<Story> {
             config: tiny(),
             asks: [&[Hops { count: 2, len: LARGE }], &[Hops { count: 2, len: LARGE }]],
             is_strict: false,
-            channels: Ends::Neither,
             needs: Some(Defect::BudgetIsWaitedFor),
         },
         Story {
@@ -144,7 +127,6 @@ fn of_calls() -> Vec<Story> {
             config: Config { in_flight_max: 1, ..tiny() },
             asks: [&[Hops { count: 2, len: 10 }], &[Hops { count: 2, len: 10 }]],
             is_strict: false,
-            channels: Ends::Neither,
             needs: Some(Defect::RoomWaitHasNoEnd),
         },
         Story {
@@ -159,7 +141,6 @@ fn of_calls() -> Vec<Story> {
                 &[],
             ],
             is_strict: false,
-            channels: Ends::Neither,
             needs: Some(Defect::UntakenStays),
         },
         Story {
@@ -170,7 +151,6 @@ fn of_calls() -> Vec<Story> {
                 &[],
             ],
             is_strict: false,
-            channels: Ends::Neither,
             needs: None,
         },
     ]
@@ -187,7 +167,6 @@ fn of_streams() -> Vec<Story> {
                 &[Echo { chunks: 2, len: LARGE, declared: 9_000 }],
             ],
             is_strict: false,
-            channels: Ends::Neither,
             needs: Some(Defect::NoReserve),
         },
         Story {
@@ -198,7 +177,6 @@ fn of_streams() -> Vec<Story> {
                 &[Echo { chunks: 1, len: 10, declared: 9_000 }],
             ],
             is_strict: false,
-            channels: Ends::Neither,
             needs: Some(Defect::ChunkExceedsReserve),
         },
         Story {
@@ -206,7 +184,6 @@ fn of_streams() -> Vec<Story> {
             config: one_slot(Duration::from_secs(1_000)),
             asks: [WAITS_FOR_A_STREAM, WAITS_FOR_A_STREAM],
             is_strict: false,
-            channels: Ends::Neither,
             needs: Some(Defect::OneLimitForAll),
         },
         Story {
@@ -217,7 +194,6 @@ fn of_streams() -> Vec<Story> {
                 &[Fetch { thousands: 9, is_taken: true }],
             ],
             is_strict: false,
-            channels: Ends::Neither,
             needs: None,
         },
         Story {
@@ -225,7 +201,6 @@ fn of_streams() -> Vec<Story> {
             config: tiny(),
             asks: [&[Echo { chunks: 1, len: LARGE, declared: 9_000 }]; 2],
             is_strict: false,
-            channels: Ends::Neither,
             needs: Some(Defect::NoReserve),
         },
     ]
@@ -239,7 +214,6 @@ fn one_sided_wait() -> Story {
         config: one_slot(Duration::from_secs(10_000)),
         asks: [WAITS_FOR_A_STREAM, &[]],
         is_strict: false,
-        channels: Ends::Neither,
         needs: Some(Defect::OneLimitForAll),
     }
 }
@@ -250,14 +224,7 @@ fn without_refusals() -> Vec<Story> {
     const SHORT: Ask = Send { len: 10, is_dropped: false };
     const CALL: Ask = Hops { count: 0, len: LARGE };
     const STREAM: Ask = Echo { chunks: 1, len: 100, declared: 40_000 };
-    let story = |name, config, asks, needs| Story {
-        name,
-        config,
-        asks,
-        is_strict: true,
-        channels: Ends::Neither,
-        needs,
-    };
+    let story = |name, config, asks, needs| Story { name, config, asks, is_strict: true, needs };
     vec![
         story(
             "a chain of calls that is larger than the budget, and a call that crosses it",
@@ -314,32 +281,17 @@ fn with_channels() -> Vec<Story> {
     const LONG_DROPPED: Ask = Ask::Send { len: LARGE, is_dropped: true };
     const SHORT_DROPPED: Ask = Ask::Send { len: 10, is_dropped: true };
     const CALL: Ask = Ask::Hops { count: 0, len: LARGE };
-    let story = |name, channels, asks| Story {
-        name,
-        config: tiny(),
-        asks,
-        is_strict: true,
-        channels,
-        needs: None,
-    };
+    let story = |name, asks| Story { name, config: tiny(), asks, is_strict: true, needs: None };
     vec![
-        story(
-            "senders of a channel that wait for the budget, with a small one between them",
-            Ends::Both,
-            [&[LONG, SHORT, LONG], &[]],
-        ),
-        story("a channel from each end", Ends::Both, [&[SHORT, SHORT], &[SHORT]]),
+        story("a channel from each end", [&[SHORT, SHORT], &[SHORT]]),
         story(
             "a channel that repeats three messages, because the second is dropped",
-            Ends::Both,
             [&[SHORT, SHORT_DROPPED, SHORT], &[]],
         ),
         story(
             "a call that shares the budget with a channel, of which a large message is dropped",
-            Ends::Both,
             [&[LONG_DROPPED, CALL, LONG], &[]],
         ),
-        story("a channel to an end that offers none", Ends::Dialer, [&[LONG, SHORT, LONG], &[]]),
     ]
 }
 

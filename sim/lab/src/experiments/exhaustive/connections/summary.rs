@@ -82,7 +82,7 @@ pub(super) struct EndSummary {
     /// The number of the peer's one-way messages whose handlers have started.
     pub(super) started: u64,
     /// Whether this end has no call or one-way message left, has recorded no failure, and is still
-    /// open. A call that ends with an error is a failure only in a scenario with `Ends::Both`.
+    /// open. A call that ends with an error is a failure only in a scenario that allows none.
     pub(super) has_ended: bool,
 }
 
