@@ -24,7 +24,7 @@ jobs:
       options: --privileged --init
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # The releases are built from the history.
           fetch-depth: 0
@@ -32,7 +32,7 @@ jobs:
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Toolchains
         run: .github/toolchains tested
-      - uses: actions/cache@v5
+      - uses: actions/cache@v6
         with:
           path: |
             /usr/local/cargo/bin
@@ -59,7 +59,7 @@ jobs:
     steps:
       - name: Keep line ends, since tests compare files by the byte
         run: git config --global core.autocrlf false
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: Toolchains
         run: .github/toolchains tested
       - name: The quickstart

@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: Toolchains
         run: .github/toolchains stable
       - name: Explore seeds that no earlier night has had
@@ -127,7 +127,7 @@ jobs:
           -- --include-ignored
       - name: What a failing seed has left
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: simulation
           path: |
@@ -140,7 +140,7 @@ jobs:
     outputs:
       patterns: ${{ steps.list.outputs.patterns }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: One pattern for each folder that has patches
         id: list
         shell: bash
@@ -158,7 +158,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: Toolchains
         run: .github/toolchains stable
       - name: The tests notice each planted defect
@@ -167,7 +167,7 @@ jobs:
         run: tests/planted/run --control ${{ matrix.patches }}
       - name: Logs
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: planted-${{ strategy.job-index }}
           path: target/scratch/logs
@@ -176,7 +176,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: Toolchains
         run: .github/toolchains stable
       - name: The newest versions of dependencies, and of tokio beyond the simulator's pin
@@ -186,12 +186,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: Toolchains
         run: .github/toolchains stable
       - name: Tools
         run: .github/tools cargo-fuzz
-      - uses: actions/cache@v5
+      - uses: actions/cache@v6
         with:
           path: fuzz/corpus
           key: corpus-${{ github.run_number }}
@@ -202,7 +202,7 @@ jobs:
         run: fuzz/run --sanitizer address 600 view
       - name: Failing inputs
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: fuzzing
           path: fuzz/artifacts
@@ -211,7 +211,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: Toolchains
         run: .github/toolchains stable
       - name: The quick suite, twenty times, four at once

@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 300
     environment: release
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # `.ci/compat` builds the releases from the history.
           fetch-depth: 0
