@@ -1,16 +1,15 @@
 # Three nodes of the example `shards` on one host:
 #   chinwag keys generate deploy/cluster.key
+#   export CLUSTER_KEY_SHARDS=$(cat deploy/cluster.key)
 #   docker compose -f deploy/compose.yaml up
 # Try it: curl -T README.md 127.0.0.1:8001/cache/readme; curl 127.0.0.1:8002/cache/readme
 x-node: &node
   image: chinwag-shards:latest
   # The image is built here, and is in no registry.
   pull_policy: never
-  secrets: [cluster.key]
-  # Compose mounts the secret with its owner on the host, so the image's user could not read it.
-  user: root
+  # The owner is the image's user, `nobody`. The mode is 0400 in octal.
+  secrets: [{ source: cluster.key, uid: "65534", gid: "65534", mode: 256 }]
   cap_drop: [ALL]
-  cap_add: [DAC_OVERRIDE]
   # leave_timeout and drain_timeout, with some seconds to spare.
   stop_grace_period: 45s
   restart: on-failure
@@ -51,5 +50,7 @@ services:
       SHARDS_SECRET: /run/secrets/cluster.key
     ports: ["127.0.0.1:8003:8001"]
 
+# A secret from a `file` keeps its mode on the host. On a Windows drive that is 0777, which a node
+# refuses. Compose copies a secret from a variable into the container, so do not add `read_only`.
 secrets:
-  cluster.key: { file: cluster.key }
+  cluster.key: { environment: CLUSTER_KEY_SHARDS }

@@ -1,6 +1,9 @@
 # Three nodes of the example `queue` on one host, each with a volume. docs/recipes.md explains it.
 name: queue
 
+# Without this check, `up` would miss the secret only after it has stopped the running node.
+x-required: "${CLUSTER_KEY_QUEUE:?set it to the content of deploy/queue/cluster.key}"
+
 x-node: &node
   image: chinwag-queue:latest
   # The image is built here, and is in no registry.
@@ -14,11 +17,11 @@ x-node: &node
     QUEUE_SEEDS: "one:7001,two:7001,three:7001"
     QUEUE_DATA: /var/lib/queue
     QUEUE_SECRET_FILE: /run/secrets/cluster.key
-  secrets: [cluster.key]
-  # Compose mounts the secret with its owner on the host, so the image's user could not read it.
+  # The owner is root. The mode is 0400 in octal.
+  secrets: [{ source: cluster.key, mode: 256 }]
+  # The volumes belong to root, so the image's user could not write to them.
   user: root
   cap_drop: [ALL]
-  cap_add: [DAC_OVERRIDE]
   # leave_timeout and drain_timeout, with some seconds to spare.
   stop_grace_period: 45s
   restart: unless-stopped
@@ -49,5 +52,7 @@ services:
 
 volumes: { one: {}, two: {}, three: {} }
 
+# A secret from a `file` keeps its mode on the host. On a Windows drive that is 0777, which a node
+# refuses. Compose copies a secret from a variable into the container, so do not add `read_only`.
 secrets:
-  cluster.key: { file: cluster.key }
+  cluster.key: { environment: CLUSTER_KEY_QUEUE }

@@ -3,12 +3,14 @@
 //! not exist here. If systemd is installed, it checks the unit file.
 
 use std::collections::BTreeMap;
+use std::fs::Permissions;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use chinwag_tokio::Identity;
+use chinwag_tokio::{Identity, Secret};
 use serde_json::Value;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_chinwag-shards");
@@ -48,7 +50,7 @@ fn run(settings: impl IntoIterator<Item = (String, String)>) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     if let Some(file) = settings.get_mut("SHARDS_SECRET") {
         let here = folder.path().join("cluster.key");
-        let secret = chinwag_tokio::Secret::generate().expect("random bytes");
+        let secret = Secret::generate().expect("random bytes");
         secret.write_new(&here).expect("written");
         *file = here.to_str().expect("a plain path").into();
     }
@@ -83,17 +85,53 @@ fn a_node_runs_with_the_settings_of_each_compose_service() {
     let compose: Value = serde_saphyr::from_str(&read("compose.yaml")).expect("YAML");
     let services = compose["services"].as_object().expect("services");
     assert_eq!(services.len(), 3);
-    assert_eq!(compose["secrets"]["cluster.key"]["file"], "cluster.key");
     assert_eq!(services.values().filter(|service| !service["build"].is_null()).count(), 1);
     for service in services.values() {
         let settings = service["environment"].as_object().expect("settings");
         run(settings.iter().map(|(name, value)| (name.clone(), text(value))));
         assert!(settings["SHARDS_LISTEN"] == "0.0.0.0:7001" && service["networks"].is_null());
         assert_eq!(settings["SHARDS_SECRET"], "/run/secrets/cluster.key");
-        assert_eq!(service["secrets"][0], "cluster.key");
+        assert_eq!(service["secrets"][0]["source"], "cluster.key");
         // The grace period must cover the leave and the calls in flight.
         assert_eq!(service["stop_grace_period"], "45s");
     }
+}
+
+#[test]
+fn each_compose_service_can_read_its_secret_also_on_windows() {
+    for file in ["compose.yaml", "queue/compose.yaml"] {
+        let compose: Value = serde_saphyr::from_str(&read(file)).expect("YAML");
+        let source = &compose["secrets"]["cluster.key"];
+        for service in compose["services"].as_object().expect("services").values() {
+            let folder = tempfile::tempdir().expect("a folder");
+            let path = folder.path().join("cluster.key");
+            Secret::generate().expect("random bytes").write_new(&path).expect("written");
+            let mode = mode_on_windows(source, &service["secrets"][0]);
+            std::fs::set_permissions(&path, Permissions::from_mode(mode)).expect("it is ours");
+            Secret::from_file(&path).unwrap_or_else(|error| panic!("{file}: {error}"));
+
+            // Both images run as `nobody`, unless the service names another user.
+            let user = if service["user"] == "root" { "0" } else { "65534" };
+            let owner = service["secrets"][0]["uid"].as_str().unwrap_or("0");
+            assert_eq!(owner, user, "{file}");
+            assert!(service["read_only"].is_null(), "{file}: Compose could not copy the secret");
+        }
+
+        let export = format!("export {}=", text(&source["environment"]));
+        assert!(read("../docs/recipes.md").contains(&export), "the guide lacks `{export}`");
+    }
+}
+
+/// Returns the mode that Compose gives a secret in a container, if the recipe is on a Windows
+/// drive. `source` is the secret's definition, and `reference` is its entry in a service.
+fn mode_on_windows(source: &Value, reference: &Value) -> u32 {
+    // A file is mounted as it is, whatever mode the service asks for.
+    if source["environment"].is_null() {
+        return 0o777;
+    }
+
+    let mode = reference["mode"].as_u64().unwrap_or(0o444);
+    u32::try_from(mode).expect("a mode has 12 bits")
 }
 
 #[test]

@@ -142,7 +142,7 @@ async fn the_compose_services_keep_their_data() {
             line: line_in_image(&service["command"]),
             variables: variables.map(|(name, value)| (name.clone(), text(value))).collect(),
             disk: volume.strip_prefix(&format!("{name}:")).expect("its own volume").into(),
-            secret: format!("/run/secrets/{}", text(&service["secrets"][0])),
+            secret: format!("/run/secrets/{}", text(&service["secrets"][0]["source"])),
         }
     });
     assert_keeps_data(recipes).await;
