@@ -18,7 +18,7 @@ use crate::gone::{self, death};
 use crate::load::{Flow, Load, Looks};
 use crate::names::{Names, order};
 use crate::output::entry;
-use crate::session::{Answered, Session, is_answer, reason};
+use crate::session::{Answered, Session, has_unfit_credentials, is_answer, reason};
 use crate::status::screen::Screen;
 use crate::status::survey::Survey;
 
@@ -42,6 +42,8 @@ pub(crate) struct Scene {
     pub(crate) version: u64,
     /// Whether any member answered the last poll. If none did, `members` is the last known list.
     pub(crate) is_reached: bool,
+    /// Whether any member refused the tool's secret or certificate in the last poll.
+    pub(crate) is_refused: bool,
     /// The start of the last poll that a member answered, in milliseconds since 1970.
     pub(crate) reached_ms: u64,
     pub(crate) cluster: String,
@@ -256,6 +258,8 @@ impl Observer {
             Ok(_) => true,
             Err(status) => is_answer(status),
         });
+        self.scene.is_refused =
+            answers.iter().any(|answer| answer.result.as_ref().is_err_and(has_unfit_credentials));
         if self.scene.is_reached {
             self.scene.reached_ms = begun.wall.as_millis();
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use chinwag_admin::Administration;
 use chinwag_tokio::error::ConnectError;
 use chinwag_tokio::messages::{Message, Payload};
+use chinwag_tokio::security::RefusalReason;
 use chinwag_tokio::server::Handler;
 use chinwag_tokio::{Code, Guest, Member, NodeId, Status, View};
 use futures_util::StreamExt as _;
@@ -204,6 +205,23 @@ pub(crate) fn any_answered<R>(
 pub(crate) fn is_answer(status: &Status) -> bool {
     use Code::{AppError, SchemaMismatch, UnknownMethod, UnknownService};
     matches!(status.code, AppError | SchemaMismatch | UnknownMethod | UnknownService)
+}
+
+/// Returns whether the member is running, but has no connection with the tool because their secrets
+/// or certificates do not fit. Only the error's message says so.
+pub(crate) fn has_unfit_credentials(status: &Status) -> bool {
+    const REASONS: [RefusalReason; 8] = [
+        RefusalReason::NotEncrypted,
+        RefusalReason::OtherSecret,
+        RefusalReason::OtherCredentials,
+        RefusalReason::OwnRevoked,
+        RefusalReason::OwnExpired,
+        RefusalReason::OwnUntrusted,
+        RefusalReason::OwnInvalid,
+        RefusalReason::PeerUntrusted,
+    ];
+
+    REASONS.iter().any(|reason| status.message.contains(&reason.to_string()))
 }
 
 /// Returns whether the error means that the member is silent or gone, and not that it has refused.

@@ -158,6 +158,9 @@ impl Screen {
                 vec![counts, "   calls unknown".into()]
             }
             (_, true) => vec![counts, format!("   {calls:.0} calls/s").into()],
+            (_, false) if self.scene.is_refused => {
+                vec!["  the members refuse the tool".red(), "; the last known state is:".red()]
+            }
             (_, false) => vec!["  no member answers".red(), "; the last known state is:".red()],
         };
         let mut line = Line::from(format!(" {} ", printable(cluster)).bold().reversed());

@@ -7,7 +7,7 @@ use chinwag_tokio::Status;
 
 use super::cuts::Cuts;
 use super::part::{Evidence, Ids, Part};
-use crate::session::{Session, is_answer, reason};
+use crate::session::{Session, has_unfit_credentials, is_answer, reason};
 
 /// The words with which a Raft replica's condition reports a second group. Released nodes report
 /// that in no other way.
@@ -23,7 +23,7 @@ pub(crate) struct Survey {
 /// The status of a member, or the reason why there is none.
 pub(crate) enum MemberState {
     Reported(NodeStatus),
-    /// The member answers, but cannot report.
+    /// The member answers, but cannot report, or refuses the tool's secret or certificate.
     Unknown(String),
     /// The member is live in the view, and does not answer.
     Silent(String),
@@ -141,6 +141,7 @@ impl MemberState {
         match answer {
             Ok(status) => Self::Reported(status),
             Err(status) if is_answer(&status) => Self::Unknown(reason(&status)),
+            Err(status) if has_unfit_credentials(&status) => Self::Unknown(reason(&status)),
             Err(status) => Self::Silent(reason(&status)),
         }
     }

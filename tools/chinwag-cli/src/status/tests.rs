@@ -5,6 +5,7 @@ mod silence;
 mod stalls;
 
 use chinwag_admin::wire::{ConditionReport, NodeStatus, PartReport};
+use chinwag_tokio::security::RefusalReason;
 use chinwag_tokio::{Code, Status};
 
 use super::cuts::Cuts;
@@ -93,6 +94,17 @@ fn nodes_that_cannot_report_are_never_healthy() {
     let screen = screen([Code::UnknownMethod, Code::UnknownService].map(fails), &Names::default());
     assert!(screen.members.rows.iter().all(|row| row[1] == "unknown"));
     assert!(screen.failure.is_some());
+}
+
+#[test]
+fn members_that_refuse_the_secret_of_the_tool_are_not_taken_for_down() {
+    let refuses = || {
+        let why = format!("cannot connect to the peer: {}", RefusalReason::OtherSecret);
+        MemberState::of(Err(Status::new(Code::Unavailable, why)))
+    };
+    let screen = screen([reports([raft(&[&[1, 2, 3]])]), refuses(), refuses()], &Names::default());
+    assert_eq!(screen.failure.as_deref(), Some("raft kv may be unable to serve"));
+    assert_eq!(screen.warning, None);
 }
 
 #[test]

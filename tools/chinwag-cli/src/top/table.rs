@@ -142,6 +142,8 @@ fn cell(kind: Kind, member: &SceneMember, now_ms: u64) -> Span<'static> {
         (Kind::DataCenter, _) => quoted(data_center, &[]).into(),
         (Kind::State, _) => Span::styled(printable(state), style(state)),
         (Kind::Age, _) if matches!(state, "dead" | "left") => format!("{} ago", age()).into(),
+        // A member that does not answer may have stopped.
+        (Kind::Age, _) if member.status == Some("silent") => "-".dim(),
         (Kind::Age, _) => age().into(),
         (_, None) => "-".dim(),
         (Kind::Inbound, Some(load)) => rate(load.inbound).into(),

@@ -80,6 +80,19 @@ EVENTS, UTC
     let scene = Scene { is_reached: false, ..Scene::clone(&screen.scene) };
     screen.scene = scene.into();
     assert!(drawn(&mut screen)[0].contains("no member answers; the last known state is:"));
+
+    let scene = Scene { is_refused: true, ..Scene::clone(&screen.scene) };
+    screen.scene = scene.into();
+    assert!(drawn(&mut screen)[0].contains("the members refuse the tool; the last known state"));
+}
+
+#[test]
+fn a_silent_member_has_no_uptime() {
+    let silent = SceneMember { state: "alive".into(), status: Some("silent"), ..member(1, None) };
+    let scene = Scene { version: 1, now_ms: 62_000, members: vec![silent], ..Scene::default() };
+    let lines = drawn(&mut Screen { scene: scene.into(), ..Screen::default() });
+    let cells = Vec::from_iter(lines[2].split_whitespace());
+    assert_eq!(cells[..5], ["1", "db-1", "eu", "silent", "-"]);
 }
 
 #[test]
