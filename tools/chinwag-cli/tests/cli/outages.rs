@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use chinwag_admin::Admin;
+use chinwag_tokio::Secret;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::net::TcpStream;
@@ -58,9 +59,45 @@ async fn old_data_is_called_old() {
     browser.evaluate("document.querySelector('#members button').click()").await;
     let detail = "document.getElementById('detail').innerText";
     browser.shows(&format!("{detail}.includes('Nobody could be asked')")).await;
+    browser
+        .shows(&format!(r"/Uptime\s+–/.test({detail}) && !/State\s+alive/.test({detail})"))
+        .await;
+    let rows = "[...document.querySelectorAll('#members tr')]";
+    browser.shows(&format!("{rows}.every(row => row.cells[3].innerText === '–')")).await;
 
     tool.kill().await.expect("it runs");
     is_old(&mut browser, "does not answer").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_outdated_secret_of_the_tool_is_no_outage() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let (_tool, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    browser.shows(IS_LIVE).await;
+
+    let keyrings = cluster.nodes.iter().map(|node| node.security().expect("it has a secret"));
+    let keyrings = Vec::from_iter(keyrings);
+    let old = keyrings[0].key_in_use();
+    let secret = Secret::generate().expect("random bytes");
+    let new = Vec::from_iter(keyrings.iter().map(|it| it.install(&secret).expect("there is room")));
+    for keyring in &keyrings {
+        keyring.use_key(new[0]).expect("it is installed");
+    }
+
+    // At first only one member refuses the tool.
+    let health = "document.getElementById('health').innerText";
+    let is_not_down = format!("!/down|silent/.test({health})");
+    keyrings[2].remove_anyway(old).expect("it is not in use");
+    browser.shows(&format!("{health}.includes('2 ready, 1 unknown') && {is_not_down}")).await;
+
+    for keyring in &keyrings[..2] {
+        keyring.remove_anyway(old).expect("it is not in use");
+    }
+    is_old(&mut browser, "secret or certificate").await;
+    browser.shows(&format!("{health}.includes('3 unknown') && {is_not_down}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,8 +12,8 @@ use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::browser::Browser;
-use crate::cluster::{Back, Cluster, Echo, GENEROUS};
-use crate::pods::{fleet, pod};
+use crate::cluster::{Back, Cluster, Echo, GENEROUS, any_port};
+use crate::pods::{self, fleet, pod};
 use crate::store::two_of_three;
 
 /// Starts `serve` on a free port, and returns the process and the page's URL.
@@ -62,14 +62,19 @@ async fn the_page_shows_members_their_calls_and_what_happens_to_them() {
     browser.shows("document.getElementById('why').innerText.includes('died')").await;
 
     fits_each_screen(&mut browser).await;
+    // A phone shows no headings, so each row must say that its member is only a witness.
+    resize(&mut browser, 360).await;
+    browser.shows(r"/died\s+seen by db-/.test(document.getElementById('why').innerText)").await;
+
+    let note = "scene.gone[0].death = 'silence, seen by db-1'; draw(); byId('gone-note').innerText";
+    let note = browser.evaluate(note).await;
+    assert!(note.as_str().is_some_and(|note| note.contains("beyond a partition")), "{note}");
 
     let mut backs = Vec::new();
     for (scheme, width) in [("light", 1_300), ("dark", 400)] {
         let features = json!([{ "name": "prefers-color-scheme", "value": scheme }]);
         browser.call("Emulation.setEmulatedMedia", json!({ "features": features })).await;
-        let screen =
-            json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
-        browser.call("Emulation.setDeviceMetricsOverride", screen).await;
+        resize(&mut browser, width).await;
         browser.shows("document.documentElement.scrollWidth <= innerWidth").await;
         backs.push(browser.evaluate("getComputedStyle(document.body).backgroundColor").await);
     }
@@ -89,6 +94,7 @@ async fn without_the_extension_the_page_says_that_calls_are_unknown() {
         .shows("/^Calls are unknown.*Admin/.test(document.querySelector('#legend')?.innerText)")
         .await;
     browser.shows("document.getElementById('summary').innerText.includes('calls unknown')").await;
+    browser.shows("!document.body.innerText.includes('`')").await;
     browser.shows("document.getElementById('gone').innerText.includes('evicted')").await;
     browser.evaluate("document.querySelector('#gone button').click()").await;
     browser.shows("document.getElementById('why').innerText.includes('died')").await;
@@ -110,6 +116,61 @@ async fn the_page_shows_long_names_whole() {
     browser.shows("document.getElementById('facts').innerText.includes('role=database')").await;
     browser.shows("document.getElementById('health').innerText.includes('coldcold')").await;
     fits_each_screen(&mut browser).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_ring_tells_hosts_of_one_domain_apart() {
+    let Some(mut browser) = Browser::start() else { return };
+    let mut cluster = Cluster::empty(false);
+    for number in 201..=203 {
+        let name = format!("ip-10-120-33-{number}.eu-central-1.compute.internal");
+        let node = pods::start(&cluster, &name).await;
+        cluster.nodes.push(node);
+    }
+
+    let (_server, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    let labels = "[...document.querySelectorAll('.member text')].map(label => label.textContent)";
+    browser.shows(&format!("{labels}.join() === '3-201,3-202,3-203'")).await;
+    fits_each_screen(&mut browser).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn backticks_mark_code_in_messages_but_not_in_names_or_metadata() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let node = cluster.start_node(4, "<b>`x`</b>", any_port()).await;
+    node.add_extension(Admin::default()).await.expect("it is new");
+    node.set_metadata_entry("start", "`date`").expect("it fits");
+    let cache = node.condition("cache");
+    cache.set_waiting("run `warm` <i>now</i>");
+
+    let (_server, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    let health = "document.getElementById('health')?.innerText";
+    browser.shows(&format!("{health}.includes('on <b>`x`</b>: run warm <i>now</i>')")).await;
+    browser.shows("document.querySelector('#health code')?.innerText === 'warm'").await;
+
+    browser.evaluate(r#"document.querySelector('#members [data-member="4"]').click()"#).await;
+    browser.shows("document.getElementById('who').innerText === '<b>`x`</b> (4)'").await;
+    browser.shows("document.getElementById('facts').innerText.includes('start=`date`')").await;
+    assert_eq!(browser.evaluate("document.querySelectorAll('b, i').length").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_title_of_the_tab_shows_an_outage() {
+    let Some(mut browser) = Browser::start() else { return };
+    let cluster = Cluster::start(true, Some(Admin::default())).await;
+    let cache = cluster.nodes[1].condition("cache");
+    let (_server, url) = serve(&cluster).await;
+    browser.open(&url).await;
+    browser.shows("document.title === '✖ shop: cache cannot serve'").await;
+
+    cache.set_ready();
+    browser.shows("document.title === 'shop: 3 members'").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,6 +199,7 @@ async fn the_headline_names_a_degraded_part() {
     let (_server, url) = serve(&cluster).await;
     browser.open(&url).await;
     browser.shows("document.getElementById('verdict')?.innerText.endsWith('serving: store')").await;
+    browser.shows("document.title === '⚠ shop: degraded, but serving: store'").await;
     browser.shows("document.getElementById('warning').innerText.includes('only on db-3')").await;
     browser.shows("document.getElementById('members-head').innerText.includes('Uptime')").await;
     fits_each_screen(&mut browser).await;
@@ -179,19 +241,20 @@ async fn a_click_and_a_selection_survive_a_redraw() {
 }
 
 /// Checks that no name is cut off, that neither the page nor a table scrolls sideways, and that no
-/// word breaks on a phone.
+/// word breaks.
 pub(crate) async fn fits_each_screen(browser: &mut Browser) {
-    for width in [1_300, 1_000, 600, 360] {
-        let screen =
-            json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
-        browser.call("Emulation.setDeviceMetricsOverride", screen).await;
+    for width in [1_300, 1_000, 960, 700, 545, 360] {
+        resize(browser, width).await;
         let boxes = "[...document.querySelectorAll('html, section, .scroll, button')]";
         let fit = format!("{boxes}.every(box => box.scrollWidth <= box.clientWidth)");
         browser.shows(&format!("innerWidth === {width} && {fit}")).await;
-        if width == 360 {
-            assert_eq!(browser.evaluate(BROKEN_WORDS).await, json!([]));
-        }
+        assert_eq!(browser.evaluate(BROKEN_WORDS).await, json!([]), "at {width} px");
     }
+}
+
+async fn resize(browser: &mut Browser, width: u32) {
+    let screen = json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    browser.call("Emulation.setDeviceMetricsOverride", screen).await;
 }
 
 /// JavaScript that returns the words of ordinary length that lie on more than one line.
