@@ -143,7 +143,7 @@ impl ChannelSender {
 pub(super) struct ChannelReceiver {
     intake: Intake,
     /// The labels of the one-way messages whose events the application has not taken yet.
-    labels: VecDeque<Option<Label>>,
+    labels: VecDeque<Label>,
     /// The number of the last message that was dropped as if for lack of memory.
     dropped: Option<u64>,
     /// Whether the message `dropped` has yet to arrive again. Receipts for started handlers are
