@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use chinwag::Consistency::{self, EachQuorum, LocalQuorum, Quorum};
+use chinwag::Event;
 use chinwag::monitoring::Health;
 use chinwag::select::{Picks, SelectError, Spread};
 
@@ -87,6 +88,66 @@ fn the_survivor_of_a_death_that_a_refusal_proves_is_a_quorum() {
 
         world.run_for(secs(20)).await;
         assert_own_quorum(&nodes[0]);
+    });
+}
+
+#[test]
+fn the_survivor_of_a_power_cut_is_a_quorum_once_it_has_evicted_the_other() {
+    for wait in [secs(0), secs(60)] {
+        check(0..2, move |world| async move {
+            let nodes = bare(&world, 2).await;
+            let node = &nodes[0];
+            world.now_goes_wrong().power_off(1);
+            node.wait_for(|view| view.live() == 1, secs(25)).await.expect("it dies");
+            world.run_for(wait).await;
+            assert_no_quorum(node);
+
+            node.evict(2).expect("it is remembered");
+            assert_own_quorum(node);
+            world.run_for(secs(60)).await;
+            assert_own_quorum(node);
+            assert_eq!(node.health(), Health::Ready);
+        });
+    }
+}
+
+#[test]
+fn a_survivor_must_evict_exactly_those_that_died_after_its_last_answer() {
+    check(0..2, |world| async move {
+        let nodes = bare(&world, 5).await;
+        let node = &nodes[0];
+        for host in [3, 4] {
+            world.now_goes_wrong().power_off(host);
+        }
+        world.run_for(secs(60)).await;
+        for host in [1, 2] {
+            world.now_goes_wrong().power_off(host);
+        }
+        world.run_for(secs(60)).await;
+
+        for id in [4, 2] {
+            node.evict(id).expect("it is remembered");
+            assert_no_quorum(node);
+        }
+        node.evict(3).expect("it is remembered");
+        assert_own_quorum(node);
+    });
+}
+
+/// A program may have stopped its work at `CutOff`, and wait for that event.
+#[test]
+fn a_survivor_that_has_evicted_the_other_reports_reconnected_when_it_restarts() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 2).await;
+        let mut watch = nodes[0].watch();
+        world.now_goes_wrong().lasting(secs(40)).power_off(1);
+        world.run_for(secs(30)).await;
+        nodes[0].evict(2).expect("it is remembered");
+        world.run_for(secs(60)).await;
+
+        let events = std::iter::from_fn(|| watch.try_next());
+        let contact = events.filter(|event| matches!(event, Event::CutOff | Event::Reconnected));
+        assert_eq!(Vec::from_iter(contact), [Event::CutOff, Event::Reconnected]);
     });
 }
 

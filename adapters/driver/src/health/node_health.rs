@@ -16,7 +16,8 @@ pub enum Health {
     /// The node has seeds, and has not found another member yet.
     Joining,
     /// No member answers the node: see [`Event::CutOff`](crate::Event::CutOff). The last node of a
-    /// cluster whose other hosts fell silent is in this state too, until a member answers.
+    /// cluster whose other hosts fell silent is in this state too, until a member answers or it has
+    /// [evicted](crate::Node::evict) them.
     CutOff,
     /// The node has taken itself out of the cluster because its link is bad: see
     /// [`Event::Quarantined`](crate::Event::Quarantined).

@@ -220,6 +220,9 @@ impl Node {
     /// cannot rejoin while the members remember it (`tombstone_lifetime`), but a restarted process
     /// with the same id can. The evicted member reports [`Event::Evicted`](crate::Event::Evicted).
     ///
+    /// A node whose last members have fallen silent, as in a power cut, is cut off. Once it has
+    /// evicted them all, it is healthy again, and a quorum by itself.
+    ///
     /// # Errors
     /// See [`EvictError`]; nothing has changed then.
     pub fn evict(&self, id: impl Into<NodeId>) -> Result<(), EvictError> {

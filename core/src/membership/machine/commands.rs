@@ -181,6 +181,8 @@ impl Membership {
         let slot = self.claims.table().find(id).filter(|&slot| slot != LOCAL);
         let slot = slot.ok_or(EvictError::UnknownMember(id))?;
         self.change_claims(now, |claims, inputs| claims.evict(inputs, slot));
+        self.contact.evicted(&context!(self, now), id);
+
         // Notify the evicted member directly, without relying on gossip. Its record may already be
         // removed, if many members went at the same moment.
         let table = self.claims.table();

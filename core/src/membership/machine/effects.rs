@@ -209,6 +209,7 @@ impl Membership {
     fn on_forgotten(&mut self, id: NodeId) {
         self.broadcasts.forget(id);
         self.addresses.forget(id);
+        self.contact.forget(id);
         self.out.streams.forget(id);
         self.out.stats.tombstones_forgotten += 1;
         self.out.emit(Event::Forgotten(id));

@@ -312,9 +312,8 @@ impl Membership {
 
     /// Returns whether no member has answered this node for longer than `pause_forgiven`. True from
     /// [`Event::CutOff`](crate::membership::Event::CutOff) to
-    /// [`Event::Reconnected`](crate::membership::Event::Reconnected), or to
-    /// [`Event::Isolated`](crate::membership::Event::Isolated) if the others are known to have
-    /// ended.
+    /// [`Event::Reconnected`](crate::membership::Event::Reconnected), or until the others are
+    /// known to have ended, or are [evicted](Self::evict).
     pub const fn is_cut_off(&self) -> bool {
         self.contact.is_cut_off()
     }

@@ -11,6 +11,7 @@
 //! cut off keeps its members for minutes. This timer accuses no member. Only acks and nacks count,
 //! because a node that hears others may still not be heard.
 
+use alloc::collections::BTreeSet;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::membership::shared::outbox::{Body, Destination, Plane};
 use crate::membership::shared::pings::{Ping, Purpose};
 use crate::membership::shared::speaker::Speaker;
 use crate::membership::table::{LOCAL, Table};
-use crate::membership::{Cause, Config, Event, State};
+use crate::membership::{Cause, Config, Event, Member, State};
 use crate::time::Instant;
 use crate::wire::datagram::Run;
 
@@ -56,6 +57,11 @@ pub(crate) struct Contact {
     /// Whether a suspect's host has refused a connection since the last ack or nack, which shows
     /// that the network works.
     is_refused: bool,
+    /// The members that have died by silence since the last ack or nack, and were not evicted. They
+    /// may still run, beyond a fault of this node's link.
+    silent: BTreeSet<NodeId>,
+    /// Whether `CutOff` was emitted, and no `Reconnected` since.
+    is_reported: bool,
 }
 
 /// Returns how long the node waits after the last ack or nack before it tests if it is cut off.
@@ -68,6 +74,10 @@ fn quiet(config: &Config) -> Duration {
     let timeout = config.probe_timeout_max;
     let wanted = pause - timeout + interval.min(pause.saturating_sub(2 * timeout));
     wanted.max(2 * interval + timeout)
+}
+
+fn has_fallen_silent(member: &Member) -> bool {
+    member.death.as_ref().is_some_and(|death| death.cause == Cause::Silence)
 }
 
 fn ping(cx: &mut Context<'_>, seq: u32, target: Run, to: Destination, plane: Plane) {
@@ -95,6 +105,7 @@ impl Contact {
     }
 
     fn restart(&mut self, cx: &Context<'_>) {
+        self.silent.clear();
         self.stage = match cx.table.live_count() {
             0 => Stage::Alone,
             _ => Stage::InContact { due: cx.now + quiet(cx.config), rounds_left: ROUNDS },
@@ -105,12 +116,15 @@ impl Contact {
     /// the last one leaves or is known to have ended. If the last member only fell silent, the
     /// timer keeps running, because the fault may be local.
     pub(crate) fn review(&mut self, cx: &Context<'_>, event: &Event) {
+        match event {
+            Event::Died(member) if has_fallen_silent(member) => _ = self.silent.insert(member.id),
+            Event::Joined(member) => self.forget(member.id),
+            _ => {}
+        }
+
         let is_new_start = match (event, cx.table.live_count()) {
             (Event::Left(_), 0) => true,
-            (Event::Died(member), 0) => {
-                let cause = member.death.as_ref().map(|death| death.cause);
-                self.is_refused || cause != Some(Cause::Silence)
-            }
+            (Event::Died(member), 0) => self.is_refused || !has_fallen_silent(member),
             (Event::Joined(_), 1) => !self.is_cut_off(),
             (Event::Joined(_), _) => matches!(self.stage, Stage::Alone),
             _ => false,
@@ -118,6 +132,20 @@ impl Contact {
         if is_new_start {
             self.restart(cx);
         }
+    }
+
+    /// Records the operator's word that the member `id` is gone. Once that is known of all members
+    /// that have fallen silent, a node without live members is alone.
+    pub(crate) fn evicted(&mut self, cx: &Context<'_>, id: NodeId) {
+        self.forget(id);
+        if self.silent.is_empty() && cx.table.live_count() == 0 {
+            self.restart(cx);
+        }
+    }
+
+    /// Stops counting the member `id` among those that have fallen silent.
+    pub(crate) fn forget(&mut self, id: NodeId) {
+        self.silent.remove(&id);
     }
 
     /// Records that a connection to `addr` was refused. Only a suspect's address counts: a refusal
@@ -134,7 +162,7 @@ impl Contact {
         if !speaker.is_proven || speaker.slot.is_none() || cx.table.has_left() {
             return;
         }
-        if self.is_cut_off() {
+        if core::mem::take(&mut self.is_reported) {
             cx.out.emit(Event::Reconnected);
         }
         self.last = Some(speaker.run.id);
@@ -162,6 +190,7 @@ impl Contact {
         let Stage::InContact { rounds_left, .. } = self.stage else { return };
         if rounds_left == 0 {
             self.stage = Stage::CutOff { ping_at: cx.now };
+            self.is_reported = true;
             return cx.out.emit(Event::CutOff);
         }
 
