@@ -49,4 +49,5 @@ mod switched;
 mod uneven;
 mod upgraded;
 mod watching;
+mod whole_pages;
 mod without_store;

@@ -14,6 +14,7 @@ use futures_lite::future::{or, zip};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::cluster::Stores;
+use crate::whole_pages::WholePages;
 
 /// The number of keys in a [`filled`] keyspace.
 const KEYS: usize = 2 * BATCH_MAX;
@@ -40,11 +41,12 @@ impl Hooks for Connection {
     }
 }
 
-/// Starts `count` replicas with a [`Connection`]. Returns a keyspace of the first, full of keys.
+/// Starts `count` replicas with a [`Connection`], which read as many keys as they are asked for.
+/// Returns a keyspace of the first, full of keys.
 async fn filled(world: &World, count: usize) -> (Stores, Keyspace) {
-    let open = |node: &Node| Hooked {
-        below: MemoryStorage::new(),
-        hooks: Connection { node: node.downgrade(), in_use: Arc::default() },
+    let open = |node: &Node| {
+        let hooks = Connection { node: node.downgrade(), in_use: Arc::default() };
+        WholePages(Hooked { below: MemoryStorage::new(), hooks })
     };
     let stores = Stores::start(world, count, open, |extension| extension).await;
     let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");

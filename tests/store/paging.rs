@@ -4,19 +4,18 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, Mutex};
 
+use chinwag::Bytes;
 use chinwag::Consistency::None as Local;
-use chinwag::{Bytes, Timestamp};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::limits::{BATCH_MAX, VALUE_LEN_MAX};
-use chinwag_store::{
-    Document, Key, Keyspace, MemoryStorage, Storage, Store, StoreExtension, Version, Watcher,
-};
+use chinwag_store::{Key, Keyspace, MemoryStorage, Storage, Store, StoreExtension, Watcher};
 use chinwag_tests::hooked::{Call, Hooked, Hooks};
 use futures_lite::future::{or, zip};
 
-use crate::cluster::{Stores, id, open_disk, quick};
+use crate::cluster::{Stores, open_disk, quick};
+use crate::whole_pages::WholePages;
 
-/// Hooks that record the reads. Like a storage of release 0.1.12, they know only `get` and `scan`.
+/// Hooks that record the reads.
 #[derive(Clone, Default)]
 struct Reads {
     /// The number of keys of each `get`, and 0 for each `scan`.
@@ -54,13 +53,22 @@ impl Hooks for Reads {
     }
 }
 
+/// Starts a replica whose storage has only the default `get_some`.
 async fn start(
     world: &World,
     configure: fn(StoreExtension) -> StoreExtension,
 ) -> (Store, Keyspace, Reads) {
+    start_on(world, |storage| storage, configure).await
+}
+
+async fn start_on<S: Storage>(
+    world: &World,
+    wrap: fn(Hooked<Reads>) -> S,
+    configure: fn(StoreExtension) -> StoreExtension,
+) -> (Store, Keyspace, Reads) {
     let reads = Reads::default();
     let hooks = reads.clone();
-    let open = move |_: &_| Hooked { below: MemoryStorage::new(), hooks: hooks.clone() };
+    let open = move |_: &_| wrap(Hooked { below: MemoryStorage::new(), hooks: hooks.clone() });
     let store = Stores::start(world, 1, open, configure).await.at(0).expect("started");
     let keyspace = store.keyspace("k").expect("a name");
     (store, keyspace, reads)
@@ -113,7 +121,7 @@ fn a_listing_reads_no_tombstone() {
 #[test]
 fn a_scan_and_an_export_read_whole_pages() {
     check(0..1, |world| async move {
-        let (store, keyspace, reads) = start(&world, |extension| extension).await;
+        let (store, keyspace, reads) = start_on(&world, WholePages, |extension| extension).await;
         fill(&keyspace, 0..2_100, "x").await;
         reads.take();
 
@@ -128,7 +136,7 @@ fn a_scan_and_an_export_read_whole_pages() {
 #[test]
 fn a_watcher_reads_documents_and_changes_in_pages() {
     check(0..1, |world| async move {
-        let (_, keyspace, reads) = start(&world, |extension| extension).await;
+        let (_, keyspace, reads) = start_on(&world, WholePages, |extension| extension).await;
         fill(&keyspace, 0..3_000, "old").await;
         reads.take();
 
@@ -143,6 +151,20 @@ fn a_watcher_reads_documents_and_changes_in_pages() {
         }
         let count = reads.take().len();
         assert!(count <= 12, "{count} reads");
+    });
+}
+
+#[test]
+fn a_storage_without_its_own_get_some_is_asked_for_16_keys_at_most() {
+    check(0..1, |world| async move {
+        let (store, keyspace, reads) = start(&world, |extension| extension).await;
+        fill(&keyspace, 0..500, "x").await;
+        reads.take();
+
+        assert_eq!(scan_all(&keyspace).await, Vec::from_iter(0..500));
+        assert_eq!(store.export(Vec::new()).await.expect("exported"), 500);
+        assert_eq!(keyspace.watch("").load().await.expect("read").len(), 500);
+        assert_eq!(reads.take().into_iter().max(), Some(16));
     });
 }
 
@@ -268,26 +290,5 @@ fn a_slow_mirror_is_never_behind_a_finished_write() {
         let held = keyspace.scan(.., BATCH_MAX).await.expect("read").items.into_iter();
         let held = held.filter_map(|(key, document)| Some((key.as_u64()?, document.value?)));
         assert_eq!(mirror, held.collect());
-    });
-}
-
-#[test]
-fn values_of_an_earlier_run_count_as_long() {
-    check(0..1, |world| async move {
-        let below = MemoryStorage::new();
-        let version = Version { stamp: Timestamp::from_raw(1), node: id(0) };
-        let document = Document { version, value: Some(vec![7; VALUE_LEN_MAX].into()) };
-        let documents = (0..40).map(|key| (Key::from(key), document.clone())).collect();
-        below.merge("k", documents).await.expect("infallible");
-
-        let reads = Reads::default();
-        let hooks = reads.clone();
-        let open = move |_: &_| Hooked { below: below.clone(), hooks: hooks.clone() };
-        let store = Stores::start(&world, 1, open, quick).await.at(0).expect("started");
-        let keyspace = store.keyspace("k").expect("a name");
-        fill(&keyspace, 40..50, "x").await;
-
-        assert_eq!(scan_all(&keyspace).await, Vec::from_iter(0..50));
-        assert_eq!(reads.take().into_iter().max(), Some(16));
     });
 }

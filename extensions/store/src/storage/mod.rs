@@ -64,8 +64,9 @@ pub trait Storage: Send + Sync + 'static {
     /// Like [`get`](Self::get), but may return only the first results, and at least one. It should
     /// stop after the document with which the values reach `len_max` bytes.
     ///
-    /// The store reads pages with this method if their values may be long. The default reads 16
-    /// keys. Implement it if a call of your storage costs much more than a key.
+    /// The store reads all pages with this method. The default reads 16 keys. Implement it if a
+    /// call of your storage costs much more than a key. It then gets up to 1,024 keys while reads
+    /// are quick, so if writes must wait for a read, also stop when one takes long.
     fn get_some(
         &self,
         keyspace: &str,

@@ -1,7 +1,8 @@
 //! [`ReadPace`]: the number of keys that one read of a page asks the storage for.
 //!
-//! A storage may run one call at a time, and take long for each key. The read of a whole page would
-//! then hold up the writes until they fail. So the limit follows the time that reads take.
+//! A storage with its own `get_some` may run one call at a time, and take long for each key. The
+//! read of a whole page would then hold up the writes until they fail. So the limit follows the
+//! time that reads take.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;

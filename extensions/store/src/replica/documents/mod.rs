@@ -50,7 +50,7 @@ use super::error::Failure;
 use super::wire::Ticket;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_MAX, TAKEN_LEN_MAX, VALUE_LEN_MAX};
+use crate::model::limits::{BATCH_MAX, TAKEN_LEN_MAX};
 use crate::model::lock;
 use crate::model::range::{Range, hash_of};
 use crate::storage::any::StorageError;
@@ -160,7 +160,6 @@ impl Documents {
             watching.replace(&mut shelf.index, index);
             shelf.is_doubtful = false;
             shelf.was_rebuilt = true;
-            shelf.value_len_max = VALUE_LEN_MAX;
         });
         Ok(())
     }

@@ -8,7 +8,6 @@ use chinwag::Bytes;
 use super::Documents;
 use crate::model::document::Document;
 use crate::model::key::Key;
-use crate::model::lock;
 use crate::storage::any::StorageError;
 
 /// The first keys of a range that may have a value.
@@ -73,13 +72,7 @@ impl Documents {
         let keys = &keys[..keys.len().min(self.disk.pace.keys_max())];
         let runtime = self.disk.runtime();
         let began = runtime.now().mono;
-
-        // `get` takes all keys at once, even in a storage that has only the default `get_some`.
-        let found = if keys.len().saturating_mul(self.value_len_max(keyspace)) <= len_max {
-            self.disk.get(keyspace, keys.to_vec()).await?
-        } else {
-            self.disk.get_some(keyspace, keys.to_vec(), len_max).await?
-        };
+        let found = self.disk.get_some(keyspace, keys.to_vec(), len_max).await?;
         self.disk.pace.note_read(found.len(), runtime.now().mono.since(began));
 
         let mut part = Part { documents: Vec::with_capacity(found.len()), len: 0 };
@@ -92,9 +85,5 @@ impl Documents {
             }
         }
         Ok(part)
-    }
-
-    fn value_len_max(&self, keyspace: &str) -> usize {
-        lock(&self.shelves).get(keyspace).map_or(0, |shelf| shelf.value_len_max)
     }
 }

@@ -12,7 +12,6 @@ use chinwag::{NodeId, Timestamp};
 use super::index::Index;
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
-use crate::model::limits::VALUE_LEN_MAX;
 
 /// The in-memory state of one keyspace: its index, and the timestamps of local writes in progress.
 #[derive(Debug, Default)]
@@ -23,9 +22,6 @@ pub(crate) struct Shelf {
     pub(crate) is_doubtful: bool,
     /// Whether the index was rebuilt after such a call. Its entries may then not be durable.
     pub(crate) was_rebuilt: bool,
-    /// An upper bound of the lengths of the indexed values. It is `VALUE_LEN_MAX` once the index
-    /// was read from the storage, whose entries have no lengths.
-    pub(crate) value_len_max: usize,
     /// The latest timestamp of each key's local writes in progress. The key's next write gets a
     /// later one.
     reserved: BTreeMap<Key, Timestamp>,
@@ -33,7 +29,7 @@ pub(crate) struct Shelf {
 
 impl Shelf {
     pub(crate) fn of(index: Index) -> Self {
-        Self { index, value_len_max: VALUE_LEN_MAX, ..Self::default() }
+        Self { index, ..Self::default() }
     }
 
     /// Chooses the version for a new write of `key` by `node`, and reserves it until

@@ -202,9 +202,6 @@ impl Storing<'_> {
 
         self.documents.change_shelf(self.keyspace, |shelf, watching| {
             for (key, document) in documents {
-                let len = document.value.as_ref().map_or(0, Bytes::len);
-                shelf.value_len_max = shelf.value_len_max.max(len);
-
                 let entry = document.entry(key.clone());
                 watching.change(&mut shelf.index, key, |index| index.put(entry));
             }
