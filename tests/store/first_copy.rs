@@ -113,6 +113,25 @@ fn a_listing_on_a_new_replica_waits_for_the_copy() {
 }
 
 #[test]
+fn a_store_that_is_added_to_a_running_member_refuses_its_first_call() {
+    check(0..2, |world| async move {
+        let nodes = world.cluster(4, chinwag_tests::reports::nothing).await;
+        let disks = Disks::default();
+        for node in &nodes[..3] {
+            open(node.clone(), disks.clone()).await.expect("it opens");
+        }
+        world.run_for(secs(10)).await;
+
+        let store = open(nodes[3].clone(), disks).await.expect("it opens");
+        let refused = nodes[3].check_need("store").expect_err("it has no copy");
+        assert!(refused.code == Code::Unavailable && !refused.may_have_run(), "{refused}");
+
+        store.ready().await.expect("it catches up");
+        has_last_key(&nodes[3]).await.expect("it is ready");
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn no_event_is_lost_while_a_replica_makes_its_first_copy() {
     check(0..2, |world| async move {
@@ -147,8 +166,10 @@ fn without_a_quorum_a_new_replica_invents_no_answer() {
             let keyspace = store.keyspace("k").expect("a name");
             nodes[0].add_service(Lookup(keyspace.clone())).expect("added");
 
+            // One that may not found the store has a copy to make, so it refuses the call.
             let failed = has_last_key(&nodes[0]).await.expect_err("no quorum answers");
-            assert!(failed.message.contains("not enough replicas"), "{failed}");
+            let reason = if may_found { "not enough replicas" } else { "not ready yet" };
+            assert!(failed.message.contains(reason), "{failed}");
 
             let began = world.now();
             let error = keyspace.keys(.., 1).await.expect_err("it has no copy");

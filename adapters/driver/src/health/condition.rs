@@ -208,6 +208,19 @@ impl Table {
         }
     }
 
+    /// Returns whether the condition `name` admits one-way messages although it refuses calls.
+    fn spares_one_way(&self, name: &str) -> bool {
+        self.entries.get(name).is_some_and(|entry| entry.outage.grace() == Grace::OneWay)
+    }
+
+    /// Returns the first of the refusals that the conditions `names` give.
+    fn check<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<(), Status> {
+        let now = self.runtime.now().mono;
+        let refusing = names.filter(|name| self.refuses(now, name));
+        let refusals = refusing.map(|name| self.refusal(name));
+        refusals.min_by_key(refusal::Cause::of).map_or(Ok(()), Err)
+    }
+
     /// Returns the status that refuses the work which needs the condition `name`.
     fn refusal(&self, name: &str) -> Status {
         let Some(Entry { number, status, outage, .. }) = self.entries.get(name) else {
@@ -216,7 +229,7 @@ impl Table {
 
         if Some(*number) == self.set_up {
             refusal::of_set_up()
-        } else if outage.grace() == Grace::None {
+        } else if outage.grace() != Grace::Usual {
             refusal::of_start(status)
         } else if status.is_ready() {
             refusal::of_outage(format_args!("{name} has only just recovered"))
@@ -263,7 +276,7 @@ impl Conditions {
         // A condition that is replaced passes on its outage, so that replacing does not restart it.
         let now = table.runtime.now().mono;
         let mut outage = table.entries.remove(&key).map_or(Outage::new(now), |entry| entry.outage);
-        outage.handle_state(now, false);
+        outage.handle_replaced(now);
 
         table.entries.insert(key.clone(), Entry { number, status, outage, is_needed: false });
         Condition { all: self.clone(), name: key, number }
@@ -343,12 +356,13 @@ impl Conditions {
     /// Checks a call that needs the conditions `names`. Fails with `Unavailable` if one of them is
     /// missing, has never been met, or has been unmet for too long in its current outage.
     pub(crate) fn check(&self, names: &[&str]) -> Result<(), Status> {
-        let table = lock(&self.table);
-        let now = table.runtime.now().mono;
+        lock(&self.table).check(names.iter().copied())
+    }
 
-        let refusing = names.iter().filter(|name| table.refuses(now, name));
-        let refusals = refusing.map(|name| table.refusal(name));
-        refusals.min_by_key(refusal::Cause::of).map_or(Ok(()), Err)
+    /// Checks a one-way message like a call, but ignores the conditions with [`Grace::OneWay`].
+    pub(crate) fn check_one_way(&self, names: &[&str]) -> Result<(), Status> {
+        let table = lock(&self.table);
+        table.check(names.iter().copied().filter(|name| !table.spares_one_way(name)))
     }
 
     pub(crate) fn has_failed(&self) -> bool {

@@ -18,6 +18,9 @@ const MET_MIN: Duration = Duration::from_secs(5);
 pub enum Grace {
     /// They are refused at once, because their handlers would give wrong answers.
     None,
+    /// They are refused at once, as with `None`. But one-way messages are admitted without a time
+    /// limit, because their senders cannot try another member.
+    OneWay,
     /// They are admitted for 5 s, because their handlers wait for the extension, or fail.
     Usual,
 }
@@ -61,8 +64,23 @@ impl Outage {
 
     /// Sets the grace period until the condition is next met. Does nothing while it is met.
     pub(crate) fn set_grace(&mut self, grace: Grace) {
-        if !matches!(self.phase, Phase::Met) {
-            self.grace = grace;
+        if matches!(self.phase, Phase::Met) {
+            return;
+        }
+
+        self.grace = grace;
+        // A part that starts anew must not lose one-way messages just after it is met.
+        if grace == Grace::OneWay {
+            self.phase = Phase::Starting;
+        }
+    }
+
+    /// Records that another condition, which is unmet, has taken the place of this one.
+    pub(crate) fn handle_replaced(&mut self, now: Instant) {
+        self.handle_state(now, false);
+        // Only the part that has ended could handle one-way messages.
+        if self.grace == Grace::OneWay {
+            self.grace = Grace::None;
         }
     }
 
@@ -71,7 +89,7 @@ impl Outage {
     }
 
     pub(crate) fn refuses_calls(&self, now: Instant) -> bool {
-        self.grace == Grace::None || self.unmet_time(now) >= UNMET_MAX
+        self.grace != Grace::Usual || self.unmet_time(now) >= UNMET_MAX
     }
 
     /// Returns the total time for which the condition has been unmet in the current outage.

@@ -41,7 +41,12 @@ impl RegisteredMethod for Conditional {
 
         // The future owns `self`, because a connection expects a handler to keep its method alive.
         Box::pin(async move {
-            if let Err(refusal) = shared.conditions.check(&self.needs) {
+            let checked = if request.is_one_way {
+                shared.conditions.check_one_way(&self.needs)
+            } else {
+                shared.conditions.check(&self.needs)
+            };
+            if let Err(refusal) = checked {
                 return refusal.into();
             }
 

@@ -83,6 +83,10 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// been met for 5 s in a row. Handlers that have begun go on. The conditions of chinwag's own
     /// extensions have these 5 s at their start too, because their operations wait.
     ///
+    /// The exception is a new replica that has found a store to copy. Until it is ready, it refuses
+    /// calls at once, because a watcher there lacks keys. It admits one-way messages for all that
+    /// time. Their handlers should read the store itself, which asks a quorum for a missing key.
+    ///
     /// The node must have each condition when the service is added. If one is removed later, calls
     /// are refused at once. [`Node::check_need`](crate::Node::check_need) applies these rules to
     /// other work. With the macros, write `needs = [".."]` in `#[service]` or `#[method]`.

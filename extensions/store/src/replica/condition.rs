@@ -1,4 +1,5 @@
-//! The replica's condition: its entry in the readiness of its node (PROTOCOL.md §6.1.5, §6.1.6).
+//! The replica's condition: its entry in the readiness of its node (PROTOCOL.md §6.1.5, §6.1.6,
+//! §6.4.7).
 //!
 //! The metadata entry that advertises the replica also tells peers of a failure.
 //!
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use chinwag::Node;
 use chinwag::extension::{ConditionExt, Grace};
+use chinwag::monitoring::Condition;
 
 use super::Replica;
 
@@ -39,6 +41,13 @@ impl Replica {
         self.disk.report_failures_to(condition);
         self.report();
 
+        // The first check comes before the user can add a service.
+        if !self.settle_grace(condition) {
+            let replica = self.clone();
+            let condition = condition.clone();
+            node.spawn(async move { replica.watch_for_store(&condition).await });
+        }
+
         let runtime = node.runtime();
         let replica = self.clone();
         node.spawn(async move {
@@ -49,6 +58,35 @@ impl Replica {
                 replica.report();
             }
         });
+    }
+
+    /// Waits until it is known whether the replica must make a first copy. This has its own task,
+    /// because calls would get wrong answers while it waited for the disk.
+    async fn watch_for_store(&self, condition: &Condition) {
+        loop {
+            let stirred = self.standing.stirred();
+            if self.settle_grace(condition) {
+                return;
+            }
+            stirred.await;
+        }
+    }
+
+    /// Makes the node refuse calls and leases until the replica is ready, if that must copy a
+    /// store. Returns `false` if it may yet find one.
+    fn settle_grace(&self, condition: &Condition) -> bool {
+        if self.standing.is_ready() || self.standing.state().has_ever_voted() {
+            return true;
+        }
+
+        match self.standing.census(|census| census.needs_first_copy()) {
+            Ok(true) => {
+                condition.set_grace(Grace::OneWay);
+                true
+            }
+            Ok(false) => false,
+            Err(_closed) => true,
+        }
     }
 
     /// Records that the replica has caught up, reports that, and wakes the tasks that wait for it.

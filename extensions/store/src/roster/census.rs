@@ -240,6 +240,20 @@ impl<'a> Census<'a> {
         sees_voter || !self.absent_members().is_empty()
     }
 
+    /// Returns whether this replica has never voted, and knows of a store whose documents it must
+    /// copy (PROTOCOL.md §6.4.7).
+    pub(crate) fn needs_first_copy(&self) -> bool {
+        if self.state.has_ever_voted() {
+            return false;
+        }
+        if self.roster().exists() || !self.config.may_found {
+            return true;
+        }
+
+        // A founder can see another one vote before their roster arrives, but it has begun a term.
+        self.state.is_new() && self.peers.iter().any(|peer| !peer.is_joining())
+    }
+
     /// Returns the state of every other replica that is known.
     pub(crate) fn states(&self) -> BTreeMap<NodeId, ReplicaState> {
         let recorded = self.state.ledger.members.keys().copied();
