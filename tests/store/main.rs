@@ -39,6 +39,7 @@ mod removal;
 mod reopening;
 mod rewriting;
 mod roster;
+mod sick_replicas;
 mod sick_voters;
 mod slow_host;
 mod starting;

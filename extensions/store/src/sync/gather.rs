@@ -1,7 +1,7 @@
 //! [`gather`]: asks replicas until a consistency level is met, and asks additional ones when some
 //! fail or are slow (PROTOCOL.md §6.3.9, §6.3.14).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Mutex;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
-use chinwag::{Node, NodeId, Status};
+use chinwag::{Member, Node, NodeId, Status};
 
 use crate::model::lock;
 
@@ -21,6 +21,9 @@ pub(crate) struct Quota {
     pub(crate) needs: Vec<usize>,
     /// The replicas in the order in which they are asked, each with its group's index in `needs`.
     pub(crate) order: Vec<(NodeId, usize)>,
+    /// Whether backup requests go to every data centre at once. The replicas of one data centre
+    /// often fail together, and asking them in turn would use up the `timeout`.
+    pub(crate) backs_up_everywhere: bool,
 }
 
 impl Quota {
@@ -37,6 +40,8 @@ pub(crate) struct Waits {
     /// The replicas in other data centres, of which one should be among the answers. Each has the
     /// time for which its answer is awaited although the level is met.
     pub(crate) remote: Vec<(NodeId, Duration)>,
+    /// The replicas in other data centres that would answer too late.
+    pub(crate) lagging: Vec<NodeId>,
 }
 
 impl Waits {
@@ -84,15 +89,38 @@ where
     F: Fn(NodeId) -> A,
     A: Future<Output = Result<T, Status>> + Send + 'a,
 {
-    /// Starts requests to up to `count` replicas of `group` that have not been asked yet.
+    /// Starts requests to the next `count` replicas of `group` that have not been asked yet.
     fn begin(&mut self, group: usize, count: usize) {
         for _ in 0..count {
             let Some(at) = self.left.iter().position(|(_, of)| *of == group) else { return };
             let (node, _) = self.left.remove(at);
-            let awaited_until =
-                self.waits.for_remote(node).map(|wait| self.local.now().mono + wait);
-            self.open.push(Open { node, group, awaited_until, asking: Box::pin((self.ask)(node)) });
+            self.request(node, group);
         }
+    }
+
+    /// Starts requests in the place of `count` failed or slow ones of `group`.
+    fn back_up(&mut self, group: usize, count: usize) {
+        if count == 0 || !self.quota.backs_up_everywhere {
+            return self.begin(group, count);
+        }
+
+        let members = self.local.members();
+        let mut counts = BTreeMap::new();
+        let mut is_among_next_of_site = |node| {
+            let taken = counts.entry(members.get(node).map(Member::data_center)).or_insert(0);
+            *taken += 1;
+            *taken <= count
+        };
+        let next =
+            self.left.extract_if(.., |(node, of)| *of == group && is_among_next_of_site(*node));
+        for (node, _) in Vec::from_iter(next) {
+            self.request(node, group);
+        }
+    }
+
+    fn request(&mut self, node: NodeId, group: usize) {
+        let awaited_until = self.waits.for_remote(node).map(|wait| self.local.now().mono + wait);
+        self.open.push(Open { node, group, awaited_until, asking: Box::pin((self.ask)(node)) });
     }
 
     /// Returns how many more successful answers `group` needs.
@@ -104,11 +132,11 @@ where
         (0..self.quota.needs.len()).map(|group| self.missing(group)).sum()
     }
 
-    /// Starts one request to a further replica for each answer that is still missing, even if other
-    /// requests are in flight.
+    /// Starts backup requests for each answer that is still missing, even if other requests are in
+    /// flight.
     fn stand_in(&mut self) {
         for group in 0..self.quota.needs.len() {
-            self.begin(group, self.missing(group));
+            self.back_up(group, self.missing(group));
         }
     }
 
@@ -134,7 +162,7 @@ where
             // A backup request may already be in flight. A new one is appended to `open`, so this
             // loop polls it too.
             let open = self.open.iter().filter(|request| request.group == group).count();
-            self.begin(group, self.missing(group).saturating_sub(open));
+            self.back_up(group, self.missing(group).saturating_sub(open));
         }
     }
 
@@ -190,7 +218,9 @@ where
         answers: Vec::new(),
         failures: Vec::new(),
     };
-    gathering.stand_in();
+    for (group, &count) in quota.needs.iter().enumerate() {
+        gathering.begin(group, count);
+    }
 
     let mut time: Option<Pin<Box<dyn Future<Output = ()> + Send>>> = None;
     poll_fn(|cx| {

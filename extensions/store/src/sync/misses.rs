@@ -10,13 +10,22 @@ use std::time::Duration;
 use chinwag::NodeId;
 use chinwag::protocol::time::Instant;
 
-#[derive(Default)]
-pub(crate) struct Misses(BTreeMap<NodeId, Streak>);
+pub(crate) struct Misses {
+    streaks: BTreeMap<NodeId, Streak>,
+    /// The store's `timeout`.
+    timeout: Duration,
+}
 
 /// The writes in a row that one replica has not confirmed in time.
 struct Streak {
     since: Instant,
     latest: Sign,
+    /// The end of the latest write.
+    written_at: Instant,
+    /// The longest time between two of the writes.
+    pause_max: Duration,
+    /// Whether the next background batch repeats a write that the replica has missed.
+    is_resend_due: bool,
 }
 
 /// Something that shows how quick a replica is.
@@ -31,39 +40,80 @@ pub(super) enum Sign {
 }
 
 impl Misses {
+    pub(super) const fn new(timeout: Duration) -> Self {
+        Self { streaks: BTreeMap::new(), timeout }
+    }
+
     /// Records that a write has waited for `peer` in vain, for the time `wait`.
     pub(super) fn note_miss(&mut self, peer: NodeId, now: Instant, wait: Duration) {
-        let streak = self.0.entry(peer).or_insert(Streak { since: now, latest: Sign::Missed });
+        let streak = self.streaks.entry(peer).or_insert(Streak::new(now));
         if matches!(streak.latest, Sign::Answered(time) if time <= wait) {
-            streak.since = now;
+            *streak = Streak::new(now);
         }
+
         streak.latest = Sign::Missed;
+        streak.is_resend_due = true;
+        streak.note_write(now);
+    }
+
+    /// Records that a write has not waited for `peer`, because that lags.
+    pub(super) fn note_skip(&mut self, peer: NodeId, now: Instant) {
+        if let Some(streak) = self.streaks.get_mut(&peer) {
+            streak.note_write(now);
+        }
+    }
+
+    /// Returns whether the batch that begins now repeats a missed write. Its answer then seems
+    /// quicker than `peer` is, because that has already begun to store the write.
+    pub(super) fn take_resend(&mut self, peer: NodeId) -> bool {
+        self.streaks.get_mut(&peer).is_some_and(|streak| std::mem::take(&mut streak.is_resend_due))
     }
 
     /// Records the outcome of a background batch, if `peer` has a streak.
     pub(super) fn note_batch(&mut self, peer: NodeId, outcome: Sign) {
-        if let Some(streak) = self.0.get_mut(&peer) {
+        if let Some(streak) = self.streaks.get_mut(&peer) {
             streak.latest = outcome;
         }
     }
 
     pub(super) fn clear(&mut self, peer: NodeId) {
-        self.0.remove(&peer);
+        self.streaks.remove(&peer);
     }
 
     pub(super) fn retain(&mut self, live: &[NodeId]) {
-        self.0.retain(|peer, _| live.contains(peer));
+        self.streaks.retain(|peer, _| live.contains(peer));
     }
 
-    /// Returns the time of the first miss of `peer`, if it would miss `wait` too. The present wait
-    /// decides, because it grows with the round trip.
-    pub(super) fn late_since(&self, peer: NodeId, wait: Duration) -> Option<Instant> {
-        let streak = self.0.get(&peer)?;
+    /// Returns whether `peer` has been too late for a whole `timeout`, and would miss `wait` too.
+    /// The present wait decides, because it grows with the round trip.
+    pub(super) fn is_lagging(&self, peer: NodeId, now: Instant, wait: Duration) -> bool {
+        let Some(streak) = self.streaks.get(&peer) else { return false };
         let is_late = match streak.latest {
             Sign::Missed => true,
             Sign::Answered(time) => time > wait,
             Sign::Failed => false,
         };
-        is_late.then_some(streak.since)
+        let is_lasting = streak.written_at.since(streak.since) >= self.timeout;
+
+        // Only a write shows a recovery, so the one after an unusual pause waits again.
+        let usual_pause_max = self.timeout.max(streak.pause_max.saturating_mul(2));
+        is_late && is_lasting && now.since(streak.written_at) <= usual_pause_max
+    }
+}
+
+impl Streak {
+    const fn new(now: Instant) -> Self {
+        Self {
+            since: now,
+            latest: Sign::Missed,
+            written_at: now,
+            pause_max: Duration::ZERO,
+            is_resend_due: false,
+        }
+    }
+
+    fn note_write(&mut self, now: Instant) {
+        self.pause_max = self.pause_max.max(now.since(self.written_at));
+        self.written_at = now;
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn by_distance(topology: &Topology, turn: usize) -> Vec<NodeId> {
 }
 
 /// Moves all local replicas but the first `local_max` to the end of `order`. A write that needs
-/// more answers then asks each remote replica before it does without them.
+/// more answers then asks a remote replica among the first.
 pub(super) fn limit_local<T>(order: &mut Vec<T>, local_max: usize, is_local: impl Fn(&T) -> bool) {
     let mut local_count = 0;
     let is_surplus = |candidate: &mut T| {

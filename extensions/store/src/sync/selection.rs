@@ -1,6 +1,7 @@
 //! [`Selection`]: which replicas a read or write asks, and whose answers count (PROTOCOL.md
 //! §6.3.1, §6.3.8, §6.3.14).
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -52,6 +53,8 @@ pub(crate) struct Plan {
     joining: BTreeSet<NodeId>,
     /// The replicas in other data centres, of which one should confirm a write.
     remote: Vec<NodeId>,
+    /// The number of replicas at the front of the order that are neither suspect nor joining.
+    alive_count: usize,
 }
 
 impl Plan {
@@ -62,19 +65,21 @@ impl Plan {
     pub(crate) fn write_waits(&self, shared: &Shared, node: &Node, local_time: Duration) -> Waits {
         let timeout = shared.config.timeout;
         let mut remote = Vec::new();
+        let mut lagging = Vec::new();
         for &peer in &self.remote {
             // The peer's disk may have to finish another write first.
             let wait = nearest::answer_time_max(&shared.replica, peer) + 2 * local_time;
             let wait = wait.min(timeout / 2);
 
             let now = node.now().mono;
-            let is_cut = lock(&shared.cuts).has(now, peer);
-            if !is_cut && !shared.spread.is_lagging(peer, now, wait) {
+            if shared.spread.misses().is_lagging(peer, now, wait) {
+                lagging.push(peer);
+            } else if !lock(&shared.cuts).has(now, peer) {
                 remote.push((peer, wait));
             }
         }
 
-        Waits { backup: shared.write_patience.wait(timeout), remote }
+        Waits { backup: shared.write_patience.wait(timeout), remote, lagging }
     }
 
     /// Records which remote replica has confirmed a write, or that none has done so within `waits`.
@@ -93,6 +98,20 @@ impl Plan {
         for &(peer, wait) in &waits.remote {
             misses.note_miss(peer, now, wait);
         }
+        for &peer in &waits.lagging {
+            misses.note_skip(peer, now);
+        }
+    }
+
+    /// Returns the quota with the `lagging` replicas behind the others that are alive.
+    fn quota_beside(&self, lagging: &[NodeId]) -> Cow<'_, Quota> {
+        if lagging.is_empty() {
+            return Cow::Borrowed(&self.quota);
+        }
+
+        let mut quota = self.quota.clone();
+        quota.order[..self.alive_count].sort_by_key(|(id, _)| lagging.contains(id));
+        Cow::Owned(quota)
     }
 
     /// Runs [`gather`] by this plan. It ends early if a new plan would do better, because the only
@@ -126,7 +145,8 @@ impl Plan {
         };
 
         let is_void = || has_news.load(Ordering::Relaxed) || self.is_void(&shared.replica);
-        gather(node, &self.quota, waits, is_void, ask_voter).await
+        let quota = self.quota_beside(&waits.lagging);
+        gather(node, &quota, waits, is_void, ask_voter).await
     }
 
     async fn wait_for_vote(
@@ -254,6 +274,7 @@ impl Selection {
                 view,
                 joining: BTreeSet::new(),
                 remote: Vec::new(),
+                alive_count: 0,
             })
         };
 
@@ -302,6 +323,7 @@ impl Selection {
 
         // The sort is stable, so it only moves the replicas that are not alive to the end.
         order.sort_by_key(|(id, _)| !is_alive(id));
+        let alive_count = order.partition_point(|(id, _)| is_alive(id));
 
         // Joining replicas come last, because they are asked only once they vote.
         let mut joining = BTreeSet::new();
@@ -313,7 +335,8 @@ impl Selection {
         }
 
         let needs = groups.iter().map(|group| group.needed).collect();
-        Ok(Plan { quota: Quota { needs, order }, counted, state, merging, view, joining, remote })
+        let quota = Quota { needs, order, backs_up_everywhere: !remote.is_empty() };
+        Ok(Plan { quota, counted, state, merging, view, joining, remote, alive_count })
     }
 
     /// Returns the replicas of `groups` in the order in which they are asked, each with the index

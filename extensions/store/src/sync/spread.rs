@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_channel::{Receiver, Sender};
-use chinwag::protocol::time::Instant;
 use chinwag::{Code, NodeId, Status};
 
 use crate::model::key::Key;
@@ -55,7 +54,7 @@ impl Spread {
         let (task_waker, wakeups) = async_channel::bounded(1);
         let spread = Self {
             queues: Mutex::default(),
-            misses: Mutex::default(),
+            misses: Mutex::new(Misses::new(timeout)),
             timeout,
             task_waker,
             due: Mutex::default(),
@@ -66,14 +65,6 @@ impl Spread {
     /// Locks the record of the writes that remote replicas have not confirmed in time.
     pub(crate) fn misses(&self) -> MutexGuard<'_, Misses> {
         lock(&self.misses)
-    }
-
-    /// Returns whether `peer` has been too late for a whole `timeout`, and earlier writes are still
-    /// on their way to it. Their answers show when it is quick enough for `wait`.
-    pub(super) fn is_lagging(&self, peer: NodeId, now: Instant, wait: Duration) -> bool {
-        let late_since = self.misses().late_since(peer, wait);
-        let is_late = late_since.is_some_and(|since| now.since(since) >= self.timeout);
-        is_late && lock(&self.queues).contains_key(&peer)
     }
 
     /// Queues `keys` for background replication to `peer`, and starts a sending task if none runs.
@@ -181,9 +172,6 @@ impl Spread {
                 replica.runtime().sleep_until(begun + PACE).await;
             }
         }
-
-        // The peer has all writes, so earlier misses say nothing about the next one.
-        self.misses().clear(peer);
     }
 
     /// Takes up to `BATCH_MAX` keys of one keyspace from the queue of `peer`. If the queue is
@@ -213,6 +201,7 @@ impl Spread {
     ) -> Result<(), Status> {
         let mut is_again = false;
         let mut ticket = None;
+        let is_resend = self.misses().take_resend(peer);
         while !keys.is_empty() {
             let node = replica.node()?;
             let origin = replica.standing.freshness(ticket)?;
@@ -230,8 +219,10 @@ impl Spread {
             let sent = background.timed(got.len(), peers::send(&client, &message, badge));
             match *sent.await?.body {
                 ArchivedReplicateReply::Kept { .. } => {
-                    let time = replica.runtime().now().mono.since(begun);
-                    self.misses().note_batch(peer, Sign::Answered(time));
+                    if !is_resend {
+                        let time = replica.runtime().now().mono.since(begun);
+                        self.misses().note_batch(peer, Sign::Answered(time));
+                    }
 
                     keys.drain(..got.len());
                     is_again = false;

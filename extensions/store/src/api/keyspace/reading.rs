@@ -160,7 +160,7 @@ impl Keyspace {
         let reading =
             Reading { keyspace: self, node, plan, until, asked: &asked, is_remote, repair_failure };
         let backup = self.shared.read_patience.wait(config.timeout);
-        let waits = Waits { backup, remote: Vec::new() };
+        let waits = Waits { backup, remote: Vec::new(), lagging: Vec::new() };
         let ask = |peer| reading.ask(peer);
         let gathered = plan.gather(&self.shared, node, &waits, until, ask).await;
 

@@ -35,8 +35,8 @@ impl Asked {
 /// `needs` the number of answers that each group must give.
 async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]) -> Asked {
     let order = does.iter().zip(1..).map(|((group, _), id)| (NodeId::new(id), *group)).collect();
-    let plan = Quota { needs: needs.to_vec(), order };
-    let waits = Waits { backup: PATIENCE, remote: Vec::new() };
+    let plan = Quota { needs: needs.to_vec(), order, backs_up_everywhere: false };
+    let waits = Waits { backup: PATIENCE, remote: Vec::new(), lagging: Vec::new() };
     let asked = Mutex::new(Vec::new());
     let begun = world.now();
     let since = || u64::try_from((world.now() - begun).as_millis()).expect("short");
