@@ -1,6 +1,6 @@
 //! Access to the one file that the journal and redb share.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{fmt, io};
 
 use crate::File;
@@ -11,8 +11,9 @@ use crate::name::Name;
 pub struct Medium {
     pub(crate) file: Arc<dyn File>,
     /// A second opening of the file, on which each write syncs its own bytes and no others. With
-    /// it, a record does not wait for the pages of a checkpoint.
-    pub(crate) synchronous: Option<Box<dyn File>>,
+    /// it, a record does not wait for the pages of a checkpoint. It is closed once the file's
+    /// lock has refused it a write.
+    pub(crate) synchronous: Mutex<Option<Box<dyn File>>>,
     pub(crate) name: Option<Name>,
     pub(crate) has_threads: bool,
     pub(crate) scope: CheckpointScope,
@@ -44,7 +45,7 @@ impl Medium {
     /// Like [`Medium::inline`], for a file that is shared.
     pub(crate) fn of(file: Arc<dyn File>) -> Self {
         let scope = CheckpointScope(Box::new(|checkpoint| checkpoint()));
-        Self { file, synchronous: None, name: None, has_threads: false, scope }
+        Self { file, synchronous: Mutex::new(None), name: None, has_threads: false, scope }
     }
 }
 
@@ -109,9 +110,25 @@ impl Device {
     }
 
     pub(crate) fn write_and_sync(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        match &self.medium.synchronous {
-            Some(file) => self.attempt(|| self.write_to(&**file, offset, data)),
-            None => self.write(offset, data).and_then(|()| self.sync()),
+        if self.attempt(|| self.write_synchronously(offset, data))? {
+            return Ok(());
+        }
+        self.write(offset, data)?;
+        self.sync()
+    }
+
+    /// Writes through the second opening. Returns `false` if there is none that may write.
+    fn write_synchronously(&self, offset: u64, data: &[u8]) -> io::Result<bool> {
+        let mut second = self.medium.synchronous.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(file) = &*second else { return Ok(false) };
+
+        match self.write_to(&**file, offset, data) {
+            // The locks of SMB are mandatory, so only the opening that holds one may write.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                *second = None;
+                Ok(false)
+            }
+            written => written.map(|()| true),
         }
     }
 
@@ -189,3 +206,6 @@ impl File for DatabasePart {
         self.device.attempt_growth(|| self.device.write_to(&*self.device.medium.file, offset, data))
     }
 }
+
+#[cfg(test)]
+mod tests;

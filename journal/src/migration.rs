@@ -1,7 +1,8 @@
 //! Gives a journal to a plain redb file, by replacing it with a copy behind an empty journal.
 //!
 //! The plain file is never written, and the rename is atomic. So after a crash the name leads to
-//! one of two files with the same contents.
+//! one of two files with the same contents. The exception is SMB, whose rename can remove the plain
+//! file and then fail. The copy has the only data then, so it stays.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -13,6 +14,8 @@ use crate::{Disk, Error, File, Head, Permissions, is_lack_of_space};
 
 /// Only the holder of the plain file's lock uses this name, so it can be the same each time.
 const TEMPORARY_SUFFIX: &str = ".migrating";
+/// The need that a read-only folder fails, and so does a file that is mounted by itself.
+const REPLACEABLE: &str = "a writable folder, in which the file can be replaced";
 /// The bytes that are read at once.
 const CHUNK_LEN: usize = 1 << 20;
 const PAGE: usize = PAGE_LEN as usize;
@@ -26,31 +29,69 @@ pub(crate) fn migrate(
     head: Head,
 ) -> Result<Lock, Error> {
     let temporary = with_suffix(path, TEMPORARY_SUFFIX);
-    let error = match replace(disk, plain, path, &temporary, head) {
-        Ok(new) => return Ok(new),
-        Err(error) => error,
+    let new = match write_copy(disk, plain, path, &temporary, head) {
+        Ok(new) => new,
+        Err(error) => return Err(give_up(disk, plain, &temporary, head, error)?),
     };
 
-    let _left_to_the_next_attempt = disk.remove_file(&temporary);
-    let Error::Io(cause) = error else { return Err(error) };
+    let Err(cause) = disk.rename(&temporary, path) else { return Ok(new) };
+    // A full disk needs its room back. After any other error the file may be gone although its name
+    // still shows, because an SMB server removes a file only when it is closed.
+    if is_lack_of_space(&cause) && plain.file.is_at(path)? {
+        return Err(give_up(disk, plain, &temporary, head, cause.into())?);
+    }
+
+    let text = format!(
+        "the file must be replaced once by a copy with a journal, which needs {REPLACEABLE}: \
+         {cause}; if the file is gone now, rename the complete copy {} to it",
+        temporary.display()
+    );
+    Err(io::Error::new(cause.kind(), text).into())
+}
+
+/// Fails if the file `path` is missing, and the copy from its migration is there. A new file would
+/// start the replica without its data.
+pub(crate) fn refuse_stranded_copy(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    let temporary = with_suffix(path, TEMPORARY_SUFFIX);
+    if disk.exists(path)? || !disk.exists(&temporary)? {
+        return Ok(());
+    }
+
+    // The copy may also be incomplete, if an operator has removed the file after a crash.
+    Err(io::Error::other(format!(
+        "the file is missing, but a migration has left its copy {}; rename the copy to the file, \
+         or remove it if you have removed the file on purpose",
+        temporary.display()
+    )))
+}
+
+/// Removes the copy while the `plain` file is in place, and returns `error` with its remedy.
+fn give_up(
+    disk: &dyn Disk,
+    plain: &Lock,
+    temporary: &Path,
+    head: Head,
+    error: Error,
+) -> io::Result<Error> {
+    let _left_to_the_next_attempt = disk.remove_file(temporary);
+    let Error::Io(cause) = error else { return Ok(error) };
+
     let need = match cause.kind() {
         _ if is_lack_of_space(&cause) => {
             format!("{} MiB of free space", room_needed(&*plain.file, head)?.div_ceil(1 << 20))
         }
-        // A file that is mounted by itself is busy.
-        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::ResourceBusy => {
-            "a writable folder, in which the file can be replaced".to_owned()
-        }
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => REPLACEABLE.to_owned(),
         _ => "a working disk".to_owned(),
     };
     let text = format!(
         "the file is unchanged, but must be copied once to get a journal, which needs {need}: \
          {cause}"
     );
-    Err(io::Error::new(cause.kind(), text).into())
+    Ok(io::Error::new(cause.kind(), text).into())
 }
 
-fn replace(
+/// Returns a complete and synced copy of the `plain` file, under the name `temporary`.
+fn write_copy(
     disk: &dyn Disk,
     plain: &Lock,
     path: &Path,
@@ -71,7 +112,6 @@ fn replace(
     if !plain.file.is_at(path)? {
         return Err(Error::InUse);
     }
-    disk.rename(temporary, path)?;
     Ok(new)
 }
 

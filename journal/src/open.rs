@@ -13,7 +13,7 @@ use crate::device::{DatabasePart, Device};
 use crate::header_last::HeaderLast;
 use crate::held::Held;
 use crate::lock::{Lock, wait_while_in_use};
-use crate::migration::migrate;
+use crate::migration::{migrate, refuse_stranded_copy};
 use crate::recovery::Recovery;
 use crate::state::{self, State};
 use crate::writer::Writer;
@@ -38,6 +38,7 @@ impl<C: Changes> Journal<C> {
     /// See [`Error`]. A file that is refused for its contents is not changed.
     pub fn open(disk: &dyn Disk, path: &Path, head: Head, layout: Layout) -> Result<Self, Error> {
         let found = wait_while_in_use(disk, || {
+            refuse_stranded_copy(disk, path)?;
             create_if_missing(disk, path, Permissions::Usual, Some(head), &layout.fill)?;
             Lock::take(disk.open(path, Access::Write)?, path)
         })?;

@@ -55,6 +55,19 @@ fn each_file_without_a_journal_gets_one_and_keeps_its_rows() {
     }
 }
 
+/// The store has the larger journal: two halves of 4 MiB, and a head of 4 KiB.
+#[test]
+fn a_migration_needs_room_for_the_file_plus_9_mib() {
+    for name in [STORE, LOG] {
+        let plain = golden::read(name);
+        let (_folder, path) = folder_with(&plain);
+        open(name, &path).expect("it opens");
+
+        let added = fs::read(&path).expect("read").len() - plain.len();
+        assert!(added <= 9 << 20, "{name} has grown by {added} bytes");
+    }
+}
+
 #[test]
 fn the_last_commit_of_a_process_that_was_killed_is_migrated() {
     let (_folder, path) = folder_with(&golden::read(STORE));

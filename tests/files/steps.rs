@@ -12,7 +12,7 @@ use chinwag_openraft::RedbLog;
 use chinwag_sim::disk::Disk;
 use chinwag_sim::{World, check, secs};
 use chinwag_store::{RedbError, RedbStorage, Storage};
-use chinwag_tests::reports::nothing;
+use chinwag_tests::reports::{assert_says, nothing};
 use chinwag_tests::seeds;
 use redb::WriteTransaction;
 
@@ -353,5 +353,57 @@ fn an_opening_waits_for_a_second_while_the_last_holder_closes_the_file() {
             });
             assert_eq!(opened.is_ok(), opens, "{opened:?}");
         }
+    });
+}
+
+/// Linux's SMB client unlinks a target that is open, and before 6.17 the rename then fails.
+#[test]
+fn a_rename_that_removes_its_target_and_fails_loses_nothing() {
+    const COPY: &str = "data/file.migrating";
+
+    check(0..1, |world| async move {
+        world.cluster(1, nothing).await;
+        let disk = world.disk(0);
+        let plain = golden::read(STORE);
+        for kind in [ErrorKind::PermissionDenied, ErrorKind::NotFound, ErrorKind::StorageFull] {
+            reset(&disk, Some(&plain));
+            let client = disk.clone();
+            let opened = open_with(&disk, Head::SIMULATED, move |step| match step {
+                Step::Rename => client.remove_file(FILE).and(Err(kind.into())),
+                _ => Ok(()),
+            });
+            assert_eq!(files(&disk), [Path::new(COPY)], "{kind}: the data is lost");
+            let error = format!("{:?}", opened.expect_err("the rename has failed"));
+            assert!(error.contains(COPY) && !error.contains("unchanged"), "{error}");
+
+            let refusal = RedbStorage::open_simulated(&disk, FILE).expect_err("it is missing");
+            assert_says(&refusal.to_string(), &[COPY, "rename"]);
+            let refusal = RedbLog::open_simulated(&disk, FILE).expect_err("it is missing");
+            assert_says(&refusal.to_string(), &[COPY, "rename"]);
+            assert_eq!(files(&disk), [Path::new(COPY)]);
+
+            disk.rename(COPY, FILE).expect("renamed");
+            RedbStorage::open_simulated(&disk, FILE).expect("it opens");
+            assert!(tables(&disk.read(FILE).expect("it is there")) == tables(&plain));
+        }
+    });
+}
+
+/// An SMB server removes an unlinked file only when it is closed.
+#[test]
+fn the_copy_outlasts_a_failed_rename_whose_target_is_still_there() {
+    check(0..1, |world| async move {
+        world.cluster(1, nothing).await;
+        let disk = world.disk(0);
+        reset(&disk, Some(&golden::read(STORE)));
+        let opened = open_with(&disk, Head::SIMULATED, |step| match step {
+            Step::Rename => Err(ErrorKind::PermissionDenied.into()),
+            _ => Ok(()),
+        });
+        opened.expect_err("the rename has failed");
+        assert_eq!(files(&disk).len(), 2);
+
+        RedbStorage::open_simulated(&disk, FILE).expect("the next attempt succeeds");
+        assert_eq!(files(&disk), [Path::new(FILE)]);
     });
 }

@@ -5,7 +5,7 @@ mod permissions;
 
 use std::ops::Bound::Unbounded;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -101,7 +101,7 @@ impl Disk for RealDisk {
             if !second.is_at(path)? || !file.is_at(path)? {
                 return Err(io::Error::other("the file was replaced while it was being opened"));
             }
-            medium.synchronous = Some(Box::new(second));
+            medium.synchronous = Mutex::new(Some(Box::new(second)));
         }
         Ok(medium)
     }
