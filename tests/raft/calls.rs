@@ -5,13 +5,13 @@ use chinwag::server::{Handler, Methods, StreamHandler};
 use chinwag::{Client, Context, Incoming, Node, Outgoing, Raw, Service, Status};
 use chinwag_openraft::RedbLog;
 use chinwag_sim::fault::DiskFault;
-use chinwag_sim::{World, check, millis};
+use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::cases::{case, check_cases};
-use openraft::Vote;
 use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use openraft::testing::log_id;
 use openraft::type_config::alias::{EntryOf, SnapshotMetaOf, VoteOf};
+use openraft::{RaftLogReader, Vote};
 
 use crate::bare::{self, Raft, Types};
 use crate::group::FILE;
@@ -139,5 +139,50 @@ fn a_snapshot_that_ends_inside_the_log_leaves_the_later_entries_usable() {
         leader.call_method::<Append>(&heartbeat.into()).await.expect("it runs");
         world.run_for(millis(100)).await;
         assert_eq!(raft.watch_apply_progress().get(), Some(log_id::<Types>(1, 2, 3)));
+    });
+}
+
+/// The leader of term 3 has left entries that were never committed. The next leader sends a
+/// snapshot with a greater index and a lesser term, and the power fails at some step of that.
+#[test]
+#[ignore = "slow"]
+fn a_snapshot_replaces_a_shorter_log_of_a_later_term() {
+    check(0..12, |world| async move {
+        let (raft, leader) = follower(&world).await;
+        let deposed = |index| EntryOf::<Types>::new_blank(log_id::<Types>(3, 3, index));
+        let mut request = AppendEntriesRequest { leader_commit: None, ..append(1) };
+        request.vote = Vote::new_committed(3, 3);
+        request.entries.extend([deposed(2), deposed(3)]);
+        leader.call_method::<Append>(&request.into()).await.expect("appended");
+        drop(raft);
+
+        let vote = Vote::new_committed(4, 2);
+        let last_log_id = Some(log_id::<Types>(2, 2, 6));
+        let install = async || {
+            let meta = SnapshotMetaOf::<Types> { last_log_id, ..Default::default() };
+            let mut call = leader.request::<Install>(&(vote, meta).into()).open().await?;
+            let empty_map = Raw(vec![0xa0].into());
+            call.send(&empty_map).await?;
+            call.reply().await.map(drop)
+        };
+
+        // The last seeds cut the power only after the installation.
+        world.now_goes_wrong().lasting(secs(1)).disk(0, DiskFault::SlowSyncs(millis(10)));
+        world.at(world.now() + millis(5 + 10 * world.seed())).power_off(0);
+        let _may_be_cut = install().await;
+        world.run_for(secs(1)).await;
+
+        let node = world.start(0).await;
+        let mut log = RedbLog::open_simulated(&world.disk(0), FILE).expect("it opens");
+        let _raft = bare::start(&node, bare::config(), log.clone()).await.expect("it starts");
+        world.run_for(secs(1)).await;
+        install().await.expect("installed");
+
+        let entries = vec![EntryOf::<Types>::new_blank(log_id::<Types>(4, 2, 7))];
+        let next =
+            AppendEntriesRequest { vote, prev_log_id: last_log_id, entries, leader_commit: None };
+        assert_eq!(*leader.call_method::<Append>(&next.into()).await.expect("it runs"), "Success");
+        let entries = RaftLogReader::<Types>::try_get_log_entries(&mut log, ..).await;
+        assert!(entries.expect("read").iter().map(RaftEntry::index).eq([7]));
     });
 }

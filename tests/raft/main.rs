@@ -14,6 +14,7 @@ mod golden;
 mod group;
 mod handle;
 mod histories;
+mod holes;
 mod last_leave;
 mod leaderless;
 mod learners;

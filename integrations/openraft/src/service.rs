@@ -13,9 +13,9 @@ use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
-use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
 use openraft::vote::RaftVote;
-use openraft::{RaftState, Snapshot};
+use openraft::{LogIdOptionExt, RaftState, Snapshot};
 
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
@@ -124,7 +124,26 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         vote: VoteOf<C>,
         snapshot: SnapshotOf<C, M::SnapshotData>,
     ) -> Result<SnapshotResponse<C>, Status> {
+        if let Some(end) = snapshot.meta.last_log_id.clone() {
+            self.truncate_superseded(vote.clone(), end).await?;
+        }
         self.raft.install_full_snapshot(vote, snapshot).await.map_err(failed)
+    }
+
+    /// Removes the entries that a snapshot up to `end`, from the leader with `vote`, shows to be
+    /// uncommitted: those with a lesser index and a later leader. openraft 0.10.2 would keep them
+    /// until its purge, which panics in a debug build, and which a crash can lose.
+    async fn truncate_superseded(&self, vote: VoteOf<C>, end: LogIdOf<C>) -> Result<(), Status> {
+        let leader = end.committed_leader_id().clone();
+        let first = self.with_state(move |state| first_superseded(state, &end)).await;
+        let Some(index) = first.map_err(failed)?.flatten() else { return Ok(()) };
+
+        // A follower truncates its log at the entry in which a heartbeat conflicts with it.
+        let prev_log_id = Some(LogIdOf::<C>::new(leader, index));
+        let heartbeat =
+            AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+        let _conflict_or_higher_vote = self.raft.append_entries(heartbeat).await.map_err(failed)?;
+        Ok(())
     }
 }
 
@@ -200,6 +219,18 @@ impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
         let snapshot = M::SnapshotData::receive(&mut chunks).await.map_err(failed)?;
         self.install(vote, Snapshot { meta, snapshot }).await.map(Cbor::new)
     }
+}
+
+/// Returns the index of the first entry whose id is greater than `end`, if the log ends before the
+/// index of `end`.
+fn first_superseded<C: RaftGroup>(state: &RaftState<C>, end: &LogIdOf<C>) -> Option<u64> {
+    let last = state.log_ids.last()?.index();
+    if last >= end.index() {
+        return None;
+    }
+
+    let uncommitted = state.local_committed().next_index()..=last;
+    uncommitted.rev().take_while(|index| state.log_ids.get(*index).as_ref() > Some(end)).last()
 }
 
 /// Reads a whole stream into memory, if its sender may take part in a group.

@@ -175,6 +175,14 @@ impl OpenLog {
         Ok(entries)
     }
 
+    /// Returns whether the log has an entry at each of these `indices`.
+    pub(super) async fn has_all(self: &Arc<Self>, indices: Range<u64>) -> Result<bool, LogError> {
+        // A reader sees only saved changes.
+        self.flush(None).await?;
+        let count = self.read(indices.clone(), |reader| reader.count()).await?;
+        Ok(count == indices.end - indices.start)
+    }
+
     fn read_tail(&self, range: &Range<u64>) -> Result<TailRead, LogError> {
         let state = self.open_state()?;
         let (older, recent) = state.tail.read(range);

@@ -8,12 +8,12 @@ use chinwag::Bytes;
 use futures_lite::{Stream, stream};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::type_config::alias::{LogIdOf, VoteOf};
+use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::vote::RaftVote;
 use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
 
 use super::tables::{Change, Mark};
-use super::{CodecFns, RedbLog, encode};
+use super::{CodecFns, RedbLog, decode, encode};
 use crate::network::first_batch;
 
 /// The bytes of entries after which reading for one request to a follower stops.
@@ -94,6 +94,45 @@ impl<C: RaftTypeConfig> EntryLog<C> {
 
     fn decode(&self, saved: Vec<Bytes>) -> io::Result<Vec<C::Entry>> {
         saved.into_iter().map(|bytes| self.codec.decode_saved(bytes)).collect()
+    }
+
+    /// Purges through the saved snapshot, unless the log has every entry up to its end.
+    ///
+    /// A crash can lose the purge that follows an installed snapshot. openraft 0.10.2 makes up for
+    /// that only if the log's last term is no later than the snapshot's. Otherwise entries that were
+    /// never committed stay, and release 0.2.0 has even appended behind them.
+    async fn close_gap(&mut self) -> io::Result<()> {
+        let Some(meta) = self.log.inner.read(0..0, |reader| reader.snapshot_meta()).await? else {
+            return Ok(());
+        };
+        let Some(last) = decode::<SnapshotMetaOf<C>>(meta)?.last_log_id else { return Ok(()) };
+
+        let purged: Option<LogIdOf<C>> = self.log.mark(Mark::Purged)?;
+        let covered = purged.next_index()..last.index() + 1;
+        if covered.is_empty() || self.log.inner.has_all(covered).await? {
+            return Ok(());
+        }
+        self.purge(last).await
+    }
+
+    /// Fails if the log would lack an entry before one of these `entries`.
+    fn refuse_gap(&self, entries: &[(u64, Bytes)]) -> io::Result<()> {
+        let mut last = match self.log.inner.last_index() {
+            Some(last) => Some(last),
+            None => self.log.mark::<LogIdOf<C>>(Mark::Purged)?.index(),
+        };
+
+        for &(index, _) in entries {
+            if let Some(next) = last.map(|last| last + 1)
+                && index > next
+            {
+                return Err(io::Error::other(format!(
+                    "the log cannot take entry {index}, because it lacks entry {next}"
+                )));
+            }
+            last = Some(index);
+        }
+        Ok(())
     }
 
     /// Returns the index of `entry`, and its bytes: the leader's, if they are known.
@@ -184,6 +223,9 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
     /// outdated. openraft treats every membership entry except the last as committed, and asserts
     /// that it never truncates one, so the result covers those entries too.
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<C>>> {
+        // openraft calls this once, before its start looks at any entry.
+        self.close_gap().await?;
+
         let mut committed = self.log.mark::<Option<LogIdOf<C>>>(Mark::Committed)?.flatten();
         let mut next = committed.next_index();
         let mut last_change = None;
@@ -206,7 +248,8 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
         I: IntoIterator<Item = C::Entry> + Send,
     {
         let entries = entries.into_iter().map(|entry| self.encode(entry));
-        let entries = entries.collect::<io::Result<_>>()?;
+        let entries = entries.collect::<io::Result<Vec<_>>>()?;
+        self.refuse_gap(&entries)?;
 
         let done =
             Box::new(|done: Result<(), _>| flushed.io_completed(done.map_err(io::Error::from)));

@@ -275,6 +275,11 @@ impl Reader {
         Ok(first..last + 1)
     }
 
+    /// Returns the number of the entries.
+    pub(super) fn count(&self) -> Result<u64, redb::Error> {
+        Ok(self.map_entries(|_, _| 1)?.sum::<redb::Result<u64>>()?)
+    }
+
     /// Returns the encoded entries. Stops after the entry with which they reach `len_max` bytes.
     pub(super) fn entries(&self, len_max: usize) -> Result<Vec<Bytes>, redb::Error> {
         let mut entries = Vec::new();
@@ -318,6 +323,12 @@ impl Reader {
 
     pub(super) fn snapshot_end(&self) -> Result<Option<u64>, redb::Error> {
         Ok(self.tables.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|end| end.value()))
+    }
+
+    /// Returns the [`StoredSnapshot::meta`] of the snapshot, and reads none of its data.
+    pub(super) fn snapshot_meta(&self) -> Result<Option<Bytes>, redb::Error> {
+        let table = self.tables.open_table(SNAPSHOT)?;
+        Ok(table.get(0)?.map(|meta| Bytes::copy_from_slice(meta.value())))
     }
 
     pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, redb::Error> {
