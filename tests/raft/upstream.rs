@@ -1,12 +1,17 @@
 //! Rare cases in which a group relies on openraft, and which each new version of it must pass.
 //! `calls` covers a snapshot that ends inside the log, and `shards::leaders` covers a leadership
-//! transfer whose target dies.
+//! transfer whose target dies. The workspace's `Cargo.toml` lists more beside openraft's version.
 
 use chinwag::server::{CallInfo, Role};
+use chinwag_openraft::bridge::Machine;
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::fault::{DiskFault, Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
+use openraft::RaftLogReader;
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::type_config::alias::VoteOf;
 
+use crate::bare::Types;
 use crate::founding::nodes;
 use crate::group::{FILE, Group, Refuse, drop_entries};
 use crate::machine::{Map, put};
@@ -70,5 +75,54 @@ fn a_replica_works_again_after_its_disk_has_hung_for_very_long() {
         replicas[leader as usize].stop().await;
         world.run_for(secs(75)).await;
         start(&world, leader, 2, settings).await.write(put("a", "1")).await.expect("both work");
+    });
+}
+
+/// Starts a group of one on host 0, writes `a`, and replaces its file by a recovered one.
+async fn recover(world: &World) -> RedbLog {
+    nodes(world, 1).await;
+    let replica = start(world, 0, 1, Settings::default()).await;
+    replica.write(put("a", "1")).await.expect("written");
+    replica.stop().await;
+
+    let disk = world.disk(0);
+    let recovered = Replicated::recover_simulated(&disk, FILE, "new", 1, Map::default(), 7);
+    recovered.await.expect("recovered");
+    disk.rename("new", FILE).expect("renamed");
+    RedbLog::open_simulated(&disk, FILE).expect("it opens")
+}
+
+async fn saved_vote(log: &mut RedbLog) -> VoteOf<Types> {
+    RaftLogReader::<Types>::read_vote(log).await.expect("read").expect("it has voted")
+}
+
+/// Versions after 0.10.2 refuse a snapshot whose leader has not won the saved vote or an earlier
+/// term's.
+#[test]
+fn the_vote_of_a_recovered_log_covers_its_snapshot() {
+    check(0..1, |world| async move {
+        let mut log = recover(&world).await;
+        let snapshot = Machine::new(Map::default(), log.clone()).get_current_snapshot().await;
+        let last = snapshot.expect("read").expect("it has one").meta.last_log_id;
+
+        let vote = saved_vote(&mut log).await;
+        assert_eq!(Some(vote.leader_id), last.map(|last| last.leader_id));
+        assert!(vote.committed, "{vote}");
+    });
+}
+
+/// Release 0.2.0 has saved such a vote in a recovered log, and each replica passes its vote to
+/// openraft in that form.
+#[test]
+fn a_start_takes_an_undecided_vote_for_the_leader_of_its_snapshot() {
+    check(0..1, |world| async move {
+        let mut log = recover(&world).await;
+        let undecided = VoteOf::<Types> { committed: false, ..saved_vote(&mut log).await };
+        RaftLogStorage::<Types>::save_vote(&mut log, &undecided).await.expect("saved");
+        log.close().await.expect("closed");
+
+        world.restart(0).await;
+        let replica = start(&world, 0, 1, Settings::default()).await;
+        assert_eq!(replica.read("a".into()).await.expect("read").as_deref(), Some("1"));
     });
 }

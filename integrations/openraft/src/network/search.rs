@@ -146,8 +146,8 @@ fn ends_search<C: RaftGroup>(vote: &VoteOf<C>, confirmed: &LogEnd<C>, end: &LogE
 }
 
 /// Returns the answer that the follower lacks the entry after `end`. openraft takes a hint only
-/// with a conflict. It does not document one beyond the request, so run `tests/raft/links` after
-/// each upgrade.
+/// with a conflict. It does not document one beyond the request: see the list beside its version in
+/// the workspace's `Cargo.toml`.
 fn conflict_after<C: RaftGroup>(vote: &VoteOf<C>, end: LogEnd<C>) -> AppendError<C> {
     let log_id = LogIdOf::<C>::new(vote.leader_id().to_committed(), end.next_index());
     AppendError::Conflict { log_id, hint: Some(hint(end)) }

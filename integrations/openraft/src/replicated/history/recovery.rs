@@ -223,10 +223,13 @@ fn recover(
         let last_membership = StoredMembership::new(Some(end), voters);
         let meta = SnapshotMetaOf::<AnyTypes> { last_log_id: Some(end), last_membership };
 
+        // openraft after 0.10.2 refuses an entry of a leader whose saved vote has not won.
+        let vote = VoteOf::<AnyTypes>::new_committed(term, node.get());
+
         // A saved floor, although it is empty, tells the replica that it is admitted already.
         let marks = vec![
             (Mark::Owner, encode(&Owner::new(shell, name, node))?),
-            (Mark::Vote, encode(&VoteOf::<AnyTypes>::new(term, node.get()))?),
+            (Mark::Vote, encode(&vote)?),
             (Mark::Purged, encode(&end)?),
             (Mark::Group, encode(&Some(term))?),
             (Mark::Floor, encode(&None::<Position>)?),
