@@ -6,7 +6,7 @@ use std::time::Duration;
 use chinwag::Status;
 use chinwag_openraft::Settings;
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_tests::cases::{case, check_cases};
+use chinwag_tests::cases::{Case, case, check_cases, combine};
 
 use crate::group::{Group, id};
 use crate::machine::put;
@@ -161,5 +161,114 @@ fn a_leaving_replica_writes_again_when_the_voters_return() {
             drop(guard);
         };
         futures_util::future::join(leave(&world, leaver), last_writes).await;
+    });
+}
+
+/// The moment of a worker's last write.
+#[derive(Clone, Copy)]
+enum Moment {
+    /// 50 ms into the leave, whose announcement the worker's guard delays.
+    BeforeAnnouncement,
+    /// When the node is drained, and refuses calls.
+    AfterAnnouncement,
+}
+
+/// Lets `host` leave after `delay`. Returns the time of that, and the result of its last write.
+async fn leave_with_worker(
+    world: &World,
+    group: &Group,
+    host: u32,
+    delay: Duration,
+    moment: Moment,
+) -> (Duration, Result<(), Status>) {
+    let node = world.node(host).expect("it runs");
+    let guard = node.work_guard("a last write").expect("it does not leave yet");
+    let handle = group.on(host);
+    let runtime = node.runtime();
+    let worker = node.runtime().spawn(async move {
+        match moment {
+            Moment::BeforeAnnouncement => {
+                guard.leaving().await;
+                runtime.sleep(millis(50)).await;
+            }
+            Moment::AfterAnnouncement => guard.drained().await,
+        }
+        handle.write(put(&host.to_string(), "last")).await.map(drop)
+    });
+
+    world.run_for(millis(10) + delay).await;
+    let time = leave(world, host).await;
+    (time, worker.await.expect("it has ended"))
+}
+
+/// Returns the cases of voters that leave. Each has their ranks in the order of their leaves, where
+/// 0 is the leader, and the time between two leaves.
+fn leaves() -> Vec<Case<(&'static [usize], Duration)>> {
+    let ranks: [Case<&[usize]>; 4] = [
+        case("the leader and a follower", [0, 4], &[0, 1]),
+        case("both followers", [1, 5], &[1, 2]),
+        case("all, the leader first", [2, 6], &[0, 1, 2]),
+        case("all, the leader last", [3, 7], &[1, 2, 0]),
+    ];
+    let gaps =
+        [case("at once", [0, 1, 2, 3], millis(0)), case("20 ms apart", [4, 5, 6, 7], millis(20))];
+    combine(&ranks, &gaps, |ranks, gap| (ranks, gap))
+}
+
+/// Returns the result of each leaver's last write, and asserts that no leave has waited for one.
+async fn last_writes(
+    world: &World,
+    (ranks, gap): (&[usize], Duration),
+    moment: Moment,
+) -> Vec<Result<(), Status>> {
+    let (group, hosts) = Group::formed(world).await;
+    let leave = |(rank, turn): (&usize, u32)| {
+        leave_with_worker(world, &group, hosts[*rank], gap * turn, moment)
+    };
+    let ends = futures_util::future::join_all(ranks.iter().zip(0..).map(leave)).await;
+
+    assert!(ends.iter().all(|(time, _)| *time < secs(2)), "{ends:?}");
+    ends.into_iter().map(|(_, written)| written).collect()
+}
+
+#[test]
+#[ignore = "slow"]
+fn drained_voters_that_leave_together_wait_for_no_last_write() {
+    check_cases(0..8, &leaves(), |world, leaves| async move {
+        last_writes(&world, leaves, Moment::AfterAnnouncement).await;
+    });
+}
+
+/// A majority takes calls until the first two workers have ended.
+#[test]
+#[ignore = "slow"]
+fn voters_that_leave_together_keep_a_leader_for_their_last_writes() {
+    check_cases(0..8, &leaves(), |world, leaves| async move {
+        let results = last_writes(&world, leaves, Moment::BeforeAnnouncement).await;
+        assert!(results.iter().flatten().count() >= 2, "{results:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_drained_voter_still_writes_while_a_majority_stays() {
+    let cases = [case("the leader", [0], 0), case("a follower", [1], 1)];
+    check_cases(0..2, &cases, |world, rank| async move {
+        let (group, hosts) = Group::formed(&world).await;
+        let node = world.node(hosts[rank]).expect("it runs");
+        let guard = node.work_guard("last writes").expect("it does not leave yet");
+        let handle = group.on(hosts[rank]);
+        let runtime = node.runtime();
+        let worker = node.runtime().spawn(async move {
+            guard.drained().await;
+            for _ in 0..20 {
+                handle.write(put("a", "1")).await?;
+                runtime.sleep(millis(50)).await;
+            }
+            Ok::<(), Status>(())
+        });
+
+        leave(&world, hosts[rank]).await;
+        worker.await.expect("it has ended").expect("written");
     });
 }

@@ -22,6 +22,7 @@ use openraft::raft::TransferLeaderRequest;
 #[cfg(feature = "redb")]
 pub(crate) use self::silence::watch_silence;
 use crate::group::RaftGroup;
+use crate::handover;
 use crate::member::{Machine, Member};
 use crate::shards::preferred;
 
@@ -78,13 +79,17 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
     let transfer = TransferLeaderRequest::new(before.vote.clone(), gone, None);
     let _only_its_target_refuses = raft.handle_transfer_leader(transfer).await?;
 
+    let others = voters.iter().copied().filter(|&id| id != before.id);
+    let must_stand = handover::must_stand(member, others).await;
+    let stands = || must_stand || member.may_stand();
+
     let election_timeout = Duration::from_millis(raft.config().election_timeout_min);
     let until = runtime.now().mono + election_timeout;
     let mut round = turns(voters.len());
     runtime.sleep(turns(rank)).await;
 
     // The attempts end when the vote changes, because an election has then begun.
-    while member.may_stand() && current().vote == before.vote && runtime.now().mono < until {
+    while stands() && current().vote == before.vote && runtime.now().mono < until {
         raft.trigger().elect(true).await?;
         runtime.sleep(round).await;
         round *= 2;

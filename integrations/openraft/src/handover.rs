@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use chinwag::messages::Cbor;
+use futures_util::future::join_all;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::{RaftLeaderId, RaftVote};
@@ -38,19 +39,53 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
     }
 
     let is_replaced = |now: &RaftMetrics<C>| is_hand_over_complete(&before, now);
+    let mut undecided = Vec::new();
     for id in others {
-        if would_lead(member, id).await
+        let answer = ask_to_lead(member, id).await;
+        if answer == Some(true)
             && raft.trigger().transfer_leader(id).await.is_ok()
             && raft.wait(Some(TRANSFER_TIMEOUT)).metrics(is_replaced, "a successor").await.is_ok()
         {
             return;
         }
+        if answer != Some(false) {
+            undecided.push(id);
+        }
+    }
+    if is_last_resort(member, &undecided) {
+        return;
     }
 
     // No voter took over. A transfer to itself stops this member's reads and writes. That is needed
     // because the followers end its lease when they learn of the leave, so a lease read could be
     // stale.
     let _has_stopped = raft.trigger().transfer_leader(before.id).await;
+}
+
+/// Returns whether a member whose node leaves should still be elected, because none of the `others`
+/// would lead.
+pub(crate) async fn must_stand<C: RaftGroup, M: Machine<C>>(
+    member: &Member<C, M>,
+    others: impl Iterator<Item = u64>,
+) -> bool {
+    let has_reached_floor = member.raft.data_metrics().borrow_watched().last_log >= member.floor;
+    if !has_reached_floor || !is_last_resort(member, &[]) {
+        return false;
+    }
+
+    let answers = join_all(others.map(|id| async move { (id, ask_to_lead(member, id).await) }));
+    let undecided = answers.await.into_iter().filter(|(_, answer)| *answer != Some(false));
+    is_last_resort(member, &Vec::from_iter(undecided.map(|(id, _)| id)))
+}
+
+/// Returns whether a member should lead although its node leaves. It should if no other voter can
+/// be elected, as when all leave, because their last writes would otherwise find no leader. The
+/// `undecided` voters have not said that they would not lead.
+fn is_last_resort<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, undecided: &[u64]) -> bool {
+    let Some(node) = member.node.upgrade() else { return false };
+    let view = node.members();
+    let might_be_replaced = undecided.iter().any(|&id| view.get(id.into()).is_some());
+    node.is_leaving() && !might_be_replaced && !member.may_read_by_lease
 }
 
 /// Returns whether a member that was the leader `before` has nothing more to wait for.
@@ -106,16 +141,19 @@ fn successors<C: RaftGroup>(leader: &RaftMetrics<C>, shard: Option<u64>) -> Vec<
     others
 }
 
-/// Asks the voter `id` whether it would take the leadership: it runs, has reached its floor, and is
-/// not leaving.
+/// Returns whether the voter `id` says that it would take the leadership: it runs, has reached its
+/// floor, and is not leaving.
+#[cfg(feature = "redb")]
 pub(crate) async fn would_lead<C: RaftGroup, M: Machine<C>>(
     member: &Member<C, M>,
     id: u64,
 ) -> bool {
-    let Some(client) = member.client(id) else {
-        return false;
-    };
-    let client = client.urgent().timeout(ASK_TIMEOUT);
+    ask_to_lead(member, id).await == Some(true)
+}
+
+/// Asks the voter `id` whether it would take the leadership. Returns `None` without an answer.
+async fn ask_to_lead<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, id: u64) -> Option<bool> {
+    let client = member.client(id)?.urgent().timeout(ASK_TIMEOUT);
     let answer = client.call_method::<MayStand>(&Cbor::new(())).await;
-    answer.is_ok_and(|may_stand| *may_stand)
+    answer.ok().map(|may_stand| *may_stand)
 }

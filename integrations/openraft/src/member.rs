@@ -40,6 +40,8 @@ pub(crate) struct Member<C: RaftGroup, M: Machine<C>> {
     /// votes for no candidate whose log ends earlier, and starts no election until its own log
     /// reaches this entry.
     pub(crate) floor: Option<LogIdOf<C>>,
+    /// Whether its user may read by the leader's lease, which `Replicated` never does.
+    pub(crate) may_read_by_lease: bool,
     may_stand: AtomicBool,
 }
 
@@ -71,6 +73,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         let may_stand = AtomicBool::new(config.enable_elect);
 
         let shard = sender.as_ref().and_then(|sender| sender.shard());
+        let may_read_by_lease = sender.is_none();
         let runtime = node.runtime();
         let (publisher, roles) = Roles::new();
         let reader = runtime.scope(log.get_log_reader()).await;
@@ -80,7 +83,8 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         let raft = runtime.scope(raft).await?;
         runtime.spawn(publisher.run(raft.server_metrics()));
 
-        let member = Arc::new(Self { raft, roles, node, names, shard, floor, may_stand });
+        let member = Self { raft, roles, node, names, shard, floor, may_read_by_lease, may_stand };
+        let member = Arc::new(member);
         if let Some(node) = member.node.upgrade() {
             member.spawn_tasks(&node, stands_later);
         }

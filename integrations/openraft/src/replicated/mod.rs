@@ -191,7 +191,8 @@ impl<S: StateMachine> Replicated<S> {
     /// future. A write for which a busy leader has found no time fails as `Overloaded`.
     ///
     /// The loss of a leader fails the writes that are under way. [`Sessions`] repeats them safely.
-    /// On a node that leaves, requests fail once most voters have left.
+    /// On a node that leaves, requests fail once most voters, itself included, have announced
+    /// their leaves.
     pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
         self.router.ask::<Write<S>, _, _>(&Cbor::new(command), self.timeout).await
     }
