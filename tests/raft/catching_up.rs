@@ -52,7 +52,7 @@ fn a_stale_read_then_has_the_latest_write_on_every_replica() {
     });
 }
 
-/// A leader on release 0.1.12 answers probes, but no new method.
+/// A leader on release 0.2.0 answers probes, but no new method.
 #[test]
 fn many_calls_share_a_few_probes_and_need_no_other_method() {
     check(0..1, |world| async move {

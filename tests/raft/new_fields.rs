@@ -4,17 +4,17 @@ use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::server::{CallInfo, Role};
 use chinwag::{Code, Node, Status};
 use chinwag_openraft::{RedbLog, Replicated, StateMachine};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
+use chinwag_tests::reports::assert_says;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::founding::nodes;
-use crate::group::{FILE, VOTERS, id};
+use crate::group::{FILE, Refuse, VOTERS, id};
 
 /// A set whose order is the same in each run of a seed.
 #[expect(clippy::disallowed_types, reason = "it has a fixed hasher")]
@@ -77,6 +77,34 @@ impl Serialize for Shuffled {
     }
 }
 
+type Tags = HashSet<u8>;
+
+/// With a random hasher, each set has an order of its own. Here the capacity has that effect, so
+/// that runs repeat.
+fn usual_tags() -> Tags {
+    let mut tags = Tags::with_capacity_and_hasher(1_000, BuildHasherDefault::default());
+    tags.extend(0..20);
+    tags
+}
+
+fn are_usual(tags: &Tags) -> bool {
+    *tags == usual_tags()
+}
+
+#[derive(Serialize, Deserialize)]
+struct WithTags {
+    amount: u64,
+    #[serde(default = "usual_tags")]
+    tags: Tags,
+}
+
+#[derive(Serialize, Deserialize)]
+struct WithSkippedTags {
+    amount: u64,
+    #[serde(default = "usual_tags", skip_serializing_if = "are_usual")]
+    tags: Tags,
+}
+
 macro_rules! deposits {
     ($($type:ty: $value:expr;)*) => {$(
         impl Deposit for $type {
@@ -94,6 +122,8 @@ deposits! {
     New: |it| it.amount + it.bonus.unwrap_or(0);
     WithTip: |it| it.amount + it.tip;
     WithUnsentTip: |it| it.amount;
+    WithTags: |it| it.amount;
+    WithSkippedTags: |it| it.amount;
     HashSet<Old>: |it| it.iter().map(Deposit::value).sum();
     HashSet<WithTip>: |it| it.iter().map(Deposit::value).sum();
     Shuffled: |it| it.0.iter().map(Deposit::value).sum();
@@ -258,22 +288,6 @@ fn a_field_is_removed_in_two_rollouts() {
 
 #[test]
 #[ignore = "slow"]
-fn a_new_follower_takes_a_removed_field_that_a_leader_without_checks_has_committed() {
-    check(0..1, |world| async move {
-        nodes(&world, 2).await;
-        let first = start::<WithTip>(&world, 0, &[1]).await;
-        first.write(with_tip(45)).await.expect("written");
-
-        world.restart(0).await;
-        node(&world, 0).add_interceptor(Role::Outbound, ChecksNoField);
-        let second = start::<Old>(&world, 0, &[1]).await;
-        start::<Old>(&world, 1, &[1]).await;
-        second.set_voters([1, 2]).await.expect("the follower takes the entry");
-    });
-}
-
-#[test]
-#[ignore = "slow"]
 fn a_follower_that_is_rolled_back_goes_on_behind_a_new_field_in_its_own_log() {
     check(0..2, |world| async move {
         nodes(&world, 2).await;
@@ -291,34 +305,68 @@ fn a_follower_that_is_rolled_back_goes_on_behind_a_new_field_in_its_own_log() {
     });
 }
 
-/// Removes the header by which a sender offers to check fields, as the last release lacks it.
-struct ChecksNoField;
+/// Release 0.2.0 refuses even a default unless the sender offers to check the fields.
+#[test]
+fn handles_and_leaders_offer_to_check_fields() {
+    check(0..1, |world| async move {
+        nodes(&world, 3).await;
+        let makes_no_offer = |call: &CallInfo| {
+            let has_fields = matches!(call.method(), "write" | "read" | "append verbatim");
+            has_fields && call.headers().get("raft harmless").is_none()
+        };
+        for host in [0, 1] {
+            node(&world, host).add_interceptor(Role::Inbound, Refuse(makes_no_offer));
+            start::<Old>(&world, host, &[1, 2]).await;
+        }
 
-impl Interceptor for ChecksNoField {
-    fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
-        call.headers_mut().remove("raft harmless");
-        Ok(())
-    }
+        let client = Replicated::<Counter<Old>>::client(&node(&world, 2), [1, 2]);
+        client.write(Old { amount: 1 }).await.expect("written");
+        assert_eq!(client.read(Old { amount: 0 }).await, Ok(1));
+    });
+}
+
+/// Only the leader is upgraded. Its default has another order than the one in the command, and
+/// might as well be another list.
+#[test]
+#[ignore = "slow"]
+fn a_default_without_a_fixed_order_is_refused_with_the_remedy() {
+    const REMEDY: [&str; 3] = ["`tags`", "skip_serializing_if", "HashSet"];
+
+    check(0..1, |world| async move {
+        let log = Log::warnings();
+        nodes(&world, 3).await;
+        let new = start::<WithTags>(&world, 0, &VOTERS).await;
+        start::<Old>(&world, 1, &VOTERS).await;
+        start::<Old>(&world, 2, &VOTERS).await;
+        assert_eq!(new.report().await.expect("it has a leader").leader, id(0));
+
+        let hasty = new.timeout(secs(1));
+        let write = || hasty.write(WithTags { amount: 1, tags: usual_tags() });
+        for written in futures_util::future::join_all((0..20).map(|_| write())).await {
+            let refusal = written.expect_err("no majority takes it");
+            assert_says(&refusal.message, &REMEDY);
+            assert!(refusal.may_have_run(), "{refusal}");
+        }
+
+        let behind_them = write().await.expect_err("it gets no turn");
+        assert_says(&behind_them.message, &REMEDY);
+        assert!(!behind_them.may_have_run(), "{behind_them}");
+        assert_says(&log.of(id(2), "stops at a command")[0], &REMEDY);
+    });
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_sender_that_checks_no_field_is_refused_even_a_default() {
-    let cases = [case("a handle", [0], false), case("a leader", [1], true)];
-    check_cases(0..2, &cases, |world, leads| async move {
-        let log = Log::warnings();
-        nodes(&world, 2).await;
-        node(&world, 0).add_interceptor(Role::Outbound, ChecksNoField);
+fn a_default_without_a_fixed_order_can_be_skipped() {
+    check(0..1, |world| async move {
+        nodes(&world, 3).await;
+        let new = start::<WithSkippedTags>(&world, 0, &VOTERS).await;
+        start::<Old>(&world, 1, &VOTERS).await;
+        start::<Old>(&world, 2, &VOTERS).await;
+        assert_eq!(new.report().await.expect("it has a leader").leader, id(0));
 
-        if leads {
-            let new = start::<WithTip>(&world, 0, &[1, 2]).await;
-            start::<Old>(&world, 1, &[1, 2]).await;
-            new.timeout(secs(3)).write(with_tip(0)).await.expect_err("the follower refuses it");
-            assert_eq!(log.of(id(1), "stops at a command with the unknown field `tip`").len(), 1);
-        } else {
-            start::<Old>(&world, 1, &[2]).await;
-            let client = Replicated::<Counter<WithTip>>::client(&node(&world, 0), [2]);
-            assert_refused(client.write(with_tip(0)).await, "tip");
+        for _ in 0..20 {
+            new.write(WithSkippedTags { amount: 1, tags: usual_tags() }).await.expect("written");
         }
     });
 }

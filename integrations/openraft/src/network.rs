@@ -109,6 +109,9 @@ pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
     /// another.
     fn needed_field<'a>(&self, ignored: &'a IgnoredFields, saved: &[u8]) -> Option<&'a str>;
 
+    /// Records `why` a follower takes no further entries, for the writes that wait for it.
+    fn record_refusal(&self, why: &str);
+
     /// Returns the end of the log of `follower`, or `None` if it does not tell.
     fn ask_for_end(&self, follower: Callee) -> BoxFuture<'_, Option<LogEnd<C>>>;
 
@@ -481,7 +484,9 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             Appended::Ignores(ignored) => ignored,
         };
         if let Some(field) = needed_field(sender, &ignored, saved) {
-            return Err(Status::new(Code::SchemaMismatch, harmless::refusal(self.id, field)));
+            let why = harmless::refusal(self.id, field);
+            sender.record_refusal(&why);
+            return Err(Status::new(Code::SchemaMismatch, why));
         }
 
         match send(Some(ignored.checksum())).await? {

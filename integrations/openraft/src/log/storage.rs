@@ -99,8 +99,8 @@ impl<C: RaftTypeConfig> EntryLog<C> {
     /// Purges through the saved snapshot, unless the log has every entry up to its end.
     ///
     /// A crash can lose the purge that follows an installed snapshot. openraft 0.10.2 makes up for
-    /// that only if the log's last term is no later than the snapshot's. Otherwise entries that were
-    /// never committed stay, and release 0.2.0 has even appended behind them.
+    /// that only if the log's last term is no later than the snapshot's. Otherwise entries that
+    /// were never committed stay, and release 0.2.0 has even appended behind them.
     async fn close_gap(&mut self) -> io::Result<()> {
         let Some(meta) = self.log.inner.read(0..0, |reader| reader.snapshot_meta()).await? else {
             return Ok(());

@@ -1,8 +1,7 @@
 //! [`Pipeline`]: sends further entries to a follower before it has confirmed the earlier ones.
 //!
-//! Each request is an ordinary call, so followers of every release take part. openraft builds a
-//! request when it is asked for one, from all entries up to then. So the time of asking decides the
-//! size of the batches.
+//! Each request is an ordinary call. openraft builds a request when it is asked for one, from all
+//! entries up to then. So the time of asking decides the size of the batches.
 //!
 //! Unless the follower's latest answers show a high rate, a request is sent in parts, and openraft
 //! gets an answer for each.

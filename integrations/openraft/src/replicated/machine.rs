@@ -28,9 +28,13 @@ use serde::de::DeserializeOwned;
 ///
 /// An unknown field is accepted if it is `None`, or if its sender's own type reads the same value
 /// without it. So give a new `Option` no other default than `None`. Any other new field may travel
-/// with its `#[serde(default)]`, at the cost of a second round trip. A replica cannot tell a field
-/// that it has lost from a new one, so remove a field only after a release that has stopped sending
-/// it, with `#[serde(skip_serializing)]`. Before that, all replicas need its `#[serde(default)]`.
+/// with its `#[serde(default)]`, at the cost of a second round trip, if that default is always
+/// encoded in the same order. A `HashSet` of several elements is not, and is refused like any other
+/// value. Use a `BTreeSet`, or omit the default with `#[serde(skip_serializing_if = "..")]`.
+///
+/// A replica cannot tell a field that it has lost from a new one, so remove a field only after a
+/// release that has stopped sending it, with `#[serde(skip_serializing)]`. Before that, all
+/// replicas need its `#[serde(default)]`.
 ///
 /// A replica does not check its own log or a snapshot. To keep an old program from replaying a
 /// newer log after a rollback, mark the types with `#[serde(deny_unknown_fields)]`.

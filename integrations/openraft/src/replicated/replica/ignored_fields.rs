@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chinwag::extension::{IgnoredFields, excerpt};
 use chinwag::protocol::time::Instant;
-use chinwag::{Bytes, Code, Context, Status};
+use chinwag::{Bytes, Context, Status};
 use openraft::raft::AppendEntriesRequest;
 
 use super::shared::Shared;
@@ -22,35 +22,14 @@ use crate::{harmless, lock};
 /// The least time between two warnings of one replica.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// The position of a call's sender on the fields that this replica ignores.
-enum Consent {
-    /// It has found them harmless.
-    Given,
-    /// It checks them if it is told their places.
-    Possible,
-    /// It cannot check them.
-    Impossible,
-}
-
-impl Consent {
-    fn of(cx: &Context, checksum: u64) -> Self {
-        match cx.headers().get(harmless::KEY) {
-            Some(value) if *value == checksum.to_le_bytes() => Self::Given,
-            Some(_) => Self::Possible,
-            None => Self::Impossible,
-        }
-    }
+/// Returns whether the call's sender has found the fields with this `checksum` harmless.
+fn has_consent(cx: &Context, checksum: u64) -> bool {
+    cx.headers().get(harmless::KEY).is_some_and(|value| *value == checksum.to_le_bytes())
 }
 
 /// Returns the answer to a command or query with `ignored` fields, or `None` if it may run.
 pub(crate) fn refuse_request<T>(cx: &Context, ignored: IgnoredFields) -> Option<Outcome<T>> {
-    match Consent::of(cx, ignored.checksum()) {
-        Consent::Given => None,
-        Consent::Possible => Some(Outcome::Ignores(ignored)),
-        Consent::Impossible => {
-            Some(Outcome::Refused(harmless::refusal(cx.runtime().id().get(), ignored.name())))
-        }
-    }
+    if has_consent(cx, ignored.checksum()) { None } else { Some(Outcome::Ignores(ignored)) }
 }
 
 /// Returns the fields for which a follower refuses `request`, or `None` if it may append the
@@ -62,18 +41,11 @@ pub(super) async fn refuse_entries(
     sent: &[Bytes],
     found: Vec<Option<IgnoredFields>>,
 ) -> Result<Option<IgnoredInBatch>, Status> {
-    // A leader that cannot check fields may hold some that its program has long removed. Refusing
-    // an entry that it has committed would keep a new replica out, and undo no answer.
-    let can_check = cx.headers().get(harmless::KEY).is_some();
-    let committed = request.leader_commit.as_ref().map(|committed| committed.index);
-    let is_exempt = |index| !can_check && Some(index) <= committed;
-
     let entries = &request.entries;
     let mut ignored = IgnoredInBatch::default();
     for (position, fields) in found.into_iter().enumerate() {
         let index = entries[position].log_id.index;
         if let Some(fields) = fields
-            && !is_exempt(index)
             && !is_in_log(shared, index, &sent[position]).await?
         {
             ignored.0.insert(position, fields);
@@ -81,19 +53,12 @@ pub(super) async fn refuse_entries(
     }
 
     let Some((position, first)) = ignored.0.first_key_value() else { return Ok(None) };
-    let index = entries[*position].log_id.index;
-    match Consent::of(cx, ignored.checksum()) {
-        Consent::Given => Ok(None),
-        Consent::Possible => {
-            shared.refusals.record(shared.name, cx, index, first.name());
-            Ok(Some(ignored))
-        }
-        Consent::Impossible => {
-            shared.refusals.record(shared.name, cx, index, first.name());
-            let why = harmless::refusal(cx.runtime().id().get(), first.name());
-            Err(Status::new(Code::SchemaMismatch, why))
-        }
+    if has_consent(cx, ignored.checksum()) {
+        return Ok(None);
     }
+
+    shared.refusals.record(shared.name, cx, entries[*position].log_id.index, first.name());
+    Ok(Some(ignored))
 }
 
 /// Returns whether the replica has the entry at `index` already. A new leader sends some entries
@@ -140,7 +105,8 @@ impl Refusals {
         tracing::warn!(
             target: TARGET, %local, group, shard, index,
             "the replica stops at a command with the unknown field `{field}`, until it runs the \
-             same program as its leader"
+             same program as its leader; {}",
+            harmless::REMEDY
         );
     }
 }

@@ -11,7 +11,7 @@ use chinwag::messages::Cbor;
 use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, NodeRuntime};
 use openraft::type_config::alias::VoteOf;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::departures::Abandoned;
 use super::ignored_fields::Refusals;
@@ -40,6 +40,8 @@ pub(crate) struct Shared {
     pub(crate) changes: Arc<Changes>,
     pub(crate) metrics: Metrics,
     pub(crate) refusals: Refusals,
+    /// The latest reason for which a follower has refused this leader's entries.
+    pub(crate) refused_by_follower: watch::Sender<String>,
     pub(crate) abandoned: Abandoned,
     pub(crate) rivals: Rivals,
     /// The queue in which writes wait for room in the backlog.
@@ -79,6 +81,7 @@ impl Shared {
             changes: Arc::default(),
             metrics,
             refusals: Refusals::default(),
+            refused_by_follower: watch::Sender::default(),
             abandoned: Abandoned::default(),
             rivals: Rivals::default(),
             gate: Gate::new(runtime, Limit::Measured),
@@ -171,6 +174,10 @@ impl Sender<AnyTypes> for Shared {
 
     fn needed_field<'a>(&self, ignored: &'a IgnoredFields, saved: &[u8]) -> Option<&'a str> {
         (self.shell.needed_field)(ignored, saved)
+    }
+
+    fn record_refusal(&self, why: &str) {
+        self.refused_by_follower.send_replace(why.to_owned());
     }
 
     fn ask_for_end(&self, follower: Callee) -> BoxFuture<'_, Option<LogEnd<AnyTypes>>> {

@@ -2,18 +2,20 @@
 
 use std::time::Duration;
 
+use chinwag::protocol::time::Instant;
 use chinwag::{NodeRuntime, Status};
 use futures_lite::future::{Boxed, or};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
+use tokio::sync::watch;
 
 use super::leader::{Leader, deposed, unknown};
 use super::service::{RaftMember, Replica};
 use crate::replicated::bridge::Proposal;
 use crate::replicated::gate::Turn;
 use crate::replicated::state::AnyValue;
-use crate::replicated::wire::{OVERLOADED, Outcome};
+use crate::replicated::wire::{LogId, OVERLOADED, Outcome};
 
 /// The approximate bytes that an entry has beside its command.
 const ENTRY_OVERHEAD: usize = 64;
@@ -41,6 +43,7 @@ pub(crate) async fn write(
     // The wait at the gate ends before the deadline, so that the caller learns of a refusal.
     let wait_max = remaining - REFUSAL_TIME.min(remaining / 10);
     let runtime = member.node.runtime();
+    let answer_by = runtime.now().mono + wait_max;
     let silence_max = time_to_election(&member);
     let leader = || replica.leader().and(Leader::of(&member, silence_max));
     let loses_leadership = async {
@@ -49,6 +52,8 @@ pub(crate) async fn write(
         }
         None
     };
+    let mut refusals = replica.shared.refused_by_follower.subscribe();
+    let committed_before = last_committed(&member);
     let turn = or(replica.shared.gate.enter(len, wait_max), loses_leadership).await;
 
     if let Some(leader) = leader()
@@ -60,7 +65,14 @@ pub(crate) async fn write(
     if leader().is_none() {
         return Ok(deposed());
     }
-    let Some(Turn { caller, permit }) = turn else { return Ok(Outcome::NotNow(OVERLOADED.into())) };
+    let Some(Turn { caller, permit }) = turn else {
+        let is_stuck = last_committed(&member) == committed_before;
+        if is_stuck && refusals.has_changed().unwrap_or(false) {
+            let why = format!("the write waits behind another, and {}", *refusals.borrow());
+            return Ok(Outcome::Refused(why));
+        }
+        return Ok(Outcome::NotNow(OVERLOADED.into()));
+    };
 
     let (responder, committed, applied) = ProgressResponder::new();
     member.raft.client_write_ff(Proposal(command), Some(responder)).await.map_err(unknown)?;
@@ -75,7 +87,9 @@ pub(crate) async fn write(
         }
         result
     });
-    let result = run_to_end(member.node.runtime(), in_backlog).await;
+    let applied = async { Ok(run_to_end(member.node.runtime(), in_backlog).await) };
+    let refused = async { Err(refusal_by_follower(&member, &mut refusals, answer_by).await) };
+    let result = or(applied, refused).await?;
     caller.finish();
 
     match result {
@@ -86,12 +100,30 @@ pub(crate) async fn write(
     }
 }
 
+/// Waits until a follower has refused an entry for an unknown field, and then until `answer_by`.
+/// Returns the error for a write that still waits then. A timeout would not name the cause.
+async fn refusal_by_follower(
+    member: &RaftMember,
+    refusals: &mut watch::Receiver<String>,
+    answer_by: Instant,
+) -> Status {
+    let _has_a_sender = refusals.changed().await;
+    member.node.runtime().sleep_until(answer_by).await;
+
+    let why = refusals.borrow().clone();
+    unknown(format!("the write has not finished in time, and {why}"))
+}
+
 /// Returns the silence by which the followers have elected another leader. A waiting write is
 /// refused then, so that its handle knows that it has not run, and can repeat it at that leader.
 /// Waiting for `Timing::silence_max` instead would delay the clients of a cut-off leader.
 fn time_to_election(member: &RaftMember) -> Duration {
     let config = member.raft.config();
     Duration::from_millis(config.election_timeout_max + config.election_timeout_min)
+}
+
+fn last_committed(member: &RaftMember) -> Option<LogId> {
+    member.raft.data_metrics().borrow_watched().local_committed
 }
 
 fn is_lone_voter(member: &RaftMember) -> bool {
