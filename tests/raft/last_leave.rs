@@ -171,6 +171,8 @@ enum Moment {
     BeforeAnnouncement,
     /// When the node is drained, and refuses calls.
     AfterAnnouncement,
+    /// 100 ms after that, when no member may be left to report the later leaves.
+    Late,
 }
 
 /// Lets `host` leave after `delay`. Returns the time of that, and the result of its last write.
@@ -192,6 +194,10 @@ async fn leave_with_worker(
                 runtime.sleep(millis(50)).await;
             }
             Moment::AfterAnnouncement => guard.drained().await,
+            Moment::Late => {
+                guard.drained().await;
+                runtime.sleep(millis(100)).await;
+            }
         }
         handle.write(put(&host.to_string(), "last")).await.map(drop)
     });
@@ -236,6 +242,15 @@ async fn last_writes(
 fn drained_voters_that_leave_together_wait_for_no_last_write() {
     check_cases(0..8, &leaves(), |world, leaves| async move {
         last_writes(&world, leaves, Moment::AfterAnnouncement).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_write_after_most_voters_have_announced_their_leaves_fails_soon() {
+    check_cases(0..8, &leaves(), |world, leaves| async move {
+        let results = last_writes(&world, leaves, Moment::Late).await;
+        assert!(results.iter().all(Result::is_err), "{results:?}");
     });
 }
 
