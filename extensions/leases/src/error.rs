@@ -7,7 +7,7 @@ use std::time::Duration;
 use chinwag::body::EncodeError;
 use chinwag::error::{AddServiceError, Malformed, MetadataError, MetricError};
 use chinwag::extension::excerpt;
-use chinwag::{NodeId, Status, message};
+use chinwag::{Code, NodeId, Status, message};
 
 use crate::limits::{NAME_LEN_MAX, NAMES_MAX, SLOTS_MAX, TERM_RANGE, VOTERS_MAX};
 
@@ -111,6 +111,43 @@ pub enum InheritError {
 pub struct NotHolder {
     /// The node to call next. Without one, the caller asks the refusing node for it.
     pub(crate) hint: Option<NodeId>,
+}
+
+/// The reason why [`Kept::commit`](crate::Kept::commit) has failed. As a [`Status`], it tells the
+/// caller whether the change may have been made.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CommitError {
+    /// This node does not serve the slot. The closure has not run, so a
+    /// [`SlotClient`](crate::SlotClient) calls again.
+    #[error(transparent)]
+    NotHolder(#[from] NotHolder),
+    /// The slots are kept without checkpoints. The closure has not run.
+    #[error("`commit` needs checkpoints: keep the slots with `keep_with_checkpoints`")]
+    NoCheckpoints,
+    /// The closure has run, but the save has failed for this reason, or the lease has ended first.
+    /// The change is not undone, so it may last or be lost.
+    #[error("the change may have been made, but is not known to be saved: {0}")]
+    Unconfirmed(String),
+}
+
+impl CommitError {
+    /// Returns whether the closure has run, so that its change may last.
+    pub const fn may_have_run(&self) -> bool {
+        matches!(self, Self::Unconfirmed(_))
+    }
+}
+
+impl From<CommitError> for Status {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::NotHolder(error) => error.into(),
+            CommitError::NoCheckpoints => Self::never_ran(Code::Internal, error.to_string()),
+            CommitError::Unconfirmed(_) => {
+                Self::new(Code::Unavailable, error.to_string()).having_run()
+            }
+        }
+    }
 }
 
 /// Implements `From<_> for Status` and a `Debug` that prints the message, so that `?` works well on

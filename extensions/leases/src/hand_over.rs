@@ -42,6 +42,12 @@ pub(crate) struct Passing {
     /// The time after which the slot is no longer reserved, once every heir was tried. Time in the
     /// queue of an heir is added to it.
     deadline: Instant,
+    /// The end of a longer reservation, because no node has competed for a while.
+    awaits_heir_until: Instant,
+    /// Whether the state cannot travel, so that only this node can take the slot.
+    is_local: bool,
+    /// Whether a willing heir has not got the state, because that is too large or travels too long.
+    is_stuck: bool,
     /// The node that gets the next offer, whatever its rank.
     first: Option<NodeId>,
     /// Whether an elected leader gives up a healthy lease. The other candidates then come first.
@@ -56,7 +62,7 @@ pub(crate) struct Passing {
 }
 
 /// The end of a hand-over: the node that holds the slot now, or the reason why none will.
-type End = Result<NodeId, HandOverError>;
+pub(crate) type End = Result<NodeId, HandOverError>;
 
 impl Passing {
     /// Stops holding the lease `ticket`, whose heir will get `inheritance`.
@@ -83,12 +89,36 @@ impl Passing {
             set,
             transfer,
             deadline,
+            awaits_heir_until: Instant::ZERO,
+            is_local: false,
+            is_stuck: false,
             first: None,
             resigns,
             stay: Duration::ZERO,
             failure: None,
             reported_failure: None,
         }
+    }
+
+    /// Offers the slot to no other node, because its state cannot travel.
+    pub(crate) fn only_to_this_node(mut self) -> Self {
+        self.is_local = true;
+        self.stay = self.reply_time() * STAY_FACTOR;
+        self
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    /// Stops the renewals. When the grants expire, a node can win the slot without the state.
+    pub(crate) fn unreserve(&self) {
+        self.set.update(|state, _| state.holder.unreserve(self.transfer.ticket));
+    }
+
+    /// Returns whether another node wants the state, but its size or its form keeps it from there.
+    pub(crate) fn has_waiting_heir(&self) -> bool {
+        self.is_stuck || (self.is_local && !self.set.state().others.candidates.is_empty())
     }
 
     /// Hands the slot over in a background task. Without state, the slot is only released unless
@@ -121,23 +151,14 @@ impl Passing {
 
     /// Hands the slot over with its state, and counts and logs the end. If no heir has taken it by
     /// the deadline, returns `Failed` and goes on in a background task, unless the node leaves.
-    pub(crate) async fn hand_over(mut self) -> End {
-        let end = self.offer_until_deadline().await;
-        self.conclude(end).await
-    }
-
-    /// Completes [`Passing::hand_over`] after [`Passing::offer_until_deadline`] has returned `end`.
-    pub(crate) async fn conclude(self, end: Option<End>) -> End {
-        if let Some(end) = end {
-            return report(&self.set, self.transfer.ticket, end);
-        }
-
-        // The renewals stop. When the grants expire, a node can win the slot without the state.
+    async fn hand_over(mut self) -> End {
         let set = self.set.clone();
         let ticket = self.transfer.ticket;
-        set.update(|state, _| state.holder.unreserve(ticket));
+        if let Some(end) = self.offer_until_deadline().await {
+            return report(&set, ticket, end);
+        }
         if set.shared.is_leaving() {
-            return self.offer_to_the_end().await;
+            return report(&set, ticket, self.offer_to_the_end(|| false).await);
         }
 
         let (heir, mut status) = self.failure.clone().unwrap_or_else(|| {
@@ -145,7 +166,10 @@ impl Passing {
             (set.shared.runtime.id(), Status::new(Code::Unavailable, why))
         });
         status.message.push_str("; the state is kept, and offered until the slot has a new holder");
-        set.shared.runtime.spawn(async move { _ = self.offer_to_the_end().await });
+        set.shared.runtime.spawn(async move {
+            let end = self.offer_to_the_end(|| false).await;
+            _ = report(&self.set, ticket, end);
+        });
         Err(HandOverError::Failed(heir, status.having_run()))
     }
 
@@ -167,11 +191,22 @@ impl Passing {
         }
     }
 
-    async fn offer_to_the_end(mut self) -> End {
+    /// Goes on offering the slot after the deadline, until the hand-over has ended. The slot stays
+    /// reserved only while no node competes, or `must_reserve` returns `true`.
+    pub(crate) async fn offer_to_the_end(&mut self, must_reserve: impl Fn() -> bool) -> End {
+        let set = self.set.clone();
+        let runtime = &set.shared.runtime;
+
+        let mut is_reserved = true;
         loop {
-            self.set.shared.runtime.sleep(self.set.shared.term.window() / 2).await;
+            if is_reserved && runtime.now().mono >= self.awaits_heir_until && !must_reserve() {
+                self.unreserve();
+                is_reserved = false;
+            }
+
+            runtime.sleep(set.shared.term.window() / 2).await;
             if let Some(end) = self.offer_to_each().await {
-                return report(&self.set, self.transfer.ticket, end);
+                return end;
             }
         }
     }
@@ -183,6 +218,13 @@ impl Passing {
         if set.is_closed() {
             return Some(Err(HandOverError::Lapsed));
         }
+
+        // The first node to compete again would win an unreserved slot before it got the offer.
+        set.read(|state, now| {
+            if !state.wants_leases() && state.others.candidates.is_empty() {
+                self.awaits_heir_until = now.mono + set.shared.term.ending_max();
+            }
+        });
 
         let local = set.shared.runtime.id();
         let named = self.first.take();
@@ -201,7 +243,7 @@ impl Passing {
             let outcome = if heir != local {
                 let may_be_new = self.resigns || named == Some(heir);
                 self.offer_to(heir, may_be_new).await
-            } else if self.state_len().is_some() {
+            } else if self.state_len().is_some() || self.is_local {
                 self.take_back().await.map(Some)
             } else {
                 // A program that drops each lease at once would get the next one without a pause.
@@ -247,12 +289,20 @@ impl Passing {
     /// Returns the nodes that may take the slot and are not in `tried`, the highest-ranked first.
     fn heirs(&self, tried: &BTreeSet<NodeId>) -> VecDeque<NodeId> {
         let local = self.set.shared.runtime.id();
+        if self.is_local {
+            return if tried.is_empty() { VecDeque::from([local]) } else { VecDeque::new() };
+        }
+
         let (heirs, is_stalled) = self.set.read(|state, _| {
             let slot = self.transfer.ticket.slot;
             let mut owners = Vec::from_iter(self.set.owners(state, slot, usize::MAX));
             if self.resigns {
                 // By rank, two failing candidates would pass the slot between them for ever.
                 owners.sort_by_key(|id| (*id <= local, *id));
+            }
+
+            if state.gives_way() {
+                owners.push(local);
             }
 
             let heirs = owners.into_iter().chain(state.others.reserves_of(local));
@@ -280,8 +330,10 @@ impl Passing {
         let slot = ticket.slot;
         let time = self.stay;
         let stays = outcome == Outcome::Taken && time > set.shared.term.0;
-        if stays && let Some((heir, status)) = &self.failure {
+        if stays && (self.is_local || self.failure.is_some()) {
             set.update(|state, now| state.holder.keep(slot, now.mono + time));
+        }
+        if stays && let Some((heir, status)) = &self.failure {
             let why = format!("its state has not reached node {heir}");
             let status = status.to_string();
             warn!(
@@ -325,6 +377,8 @@ impl Passing {
         let lane = shared.lane(heir);
         let len = self.state_len().unwrap_or(0);
         let permits = u32::try_from(len).unwrap_or(u32::MAX).min(OFFERS_LEN_MAX);
+        // The end of a leave can drop this future, which then counts as stuck.
+        let was_stuck = mem::replace(&mut self.is_stuck, true);
         let permit = lane.acquire_many(permits).await;
 
         let waited = shared.runtime.now().mono.since(queued_at);
@@ -334,6 +388,7 @@ impl Passing {
 
         // An heir may have begun to leave during a long wait.
         if waited > shared.term.window() && !set.state().others.candidates.contains(&heir) {
+            self.is_stuck = was_stuck;
             return Ok(None);
         }
 
@@ -348,6 +403,8 @@ impl Passing {
         };
 
         let outcome = or(self.send(heir), timeout).await;
+        let code = outcome.as_ref().err().map(|status| status.code);
+        self.is_stuck = was_stuck || matches!(code, Some(Code::TooLarge | Code::DeadlineExceeded));
         if let Err(status) = &outcome
             && status.code != Code::AppError
             && status.may_have_run()
@@ -396,6 +453,6 @@ pub(crate) fn report(set: &Set, ticket: Ticket, end: End) -> End {
     end
 }
 
-fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
+pub(crate) fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
     warnings::warn(set, slot, Trouble::HandOver(mem::discriminant(error)), error);
 }

@@ -45,7 +45,7 @@ mod warnings;
 
 pub use batch::Batch;
 pub use client::SlotClient;
-pub use error::{BoxError, HandOverError, InheritError, LeasesError, NotHolder};
+pub use error::{BoxError, CommitError, HandOverError, InheritError, LeasesError, NotHolder};
 pub use extension::{Leases, LeasesExtension};
 pub use guest::GuestSlots;
 pub use keep::{Checkpoints, Kept, LeaseInfo, Loading};

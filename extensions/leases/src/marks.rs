@@ -2,7 +2,8 @@
 //!
 //! The entry has one *mark* of eight characters per name, and a second one per election. A colon
 //! and the hash of the node's settings follow, unless its metadata is full. Marks depend on that
-//! hash, so a reader needs it while the list of voters is changed.
+//! hash, so a reader needs it while the list of voters is changed. A node that competes although its
+//! store is unready adds one more mark, for all names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,8 @@ const MARK_LEN: usize = 8;
 const STALLED: &str = "stalled.";
 /// The placeholder for the second mark of an election that the node does not lead.
 const FOLLOWER: &str = "follower";
+/// The mark of a node that is a candidate only because it knows none whose store is ready.
+const NO_STORE: &str = "nostore.";
 /// The most nodes that are no candidates to which one node offers its slots. While the voters are
 /// away, all holders are such nodes, and each would otherwise keep calling all others.
 const RESERVES_MAX: usize = 8;
@@ -39,6 +42,8 @@ pub(crate) struct Marks {
 pub(crate) struct Role {
     /// Whether slots can be assigned to the node.
     pub(crate) is_candidate: bool,
+    /// Whether the slots have their checkpoints in a store that is unready on this node.
+    pub(crate) lacks_store: bool,
     /// Whether the node leads, if the name is an election.
     pub(crate) leads: Option<bool>,
 }
@@ -53,7 +58,7 @@ impl Marks {
     }
 
     /// Returns the part of the metadata entry that announces `role`.
-    pub(crate) fn of(&self, role: Role) -> String {
+    fn of(&self, role: Role) -> String {
         let first = if role.is_candidate { &self.competes } else { STALLED };
         let second = match role.leads {
             Some(true) => self.leads.as_str(),
@@ -64,21 +69,28 @@ impl Marks {
     }
 }
 
-/// Writes the metadata entry of `node`. `names` has the marks of each name that it competes for.
-pub(crate) fn announce(node: &Node, settings: u64, names: &[String]) -> Result<(), LeasesError> {
-    let marks = names.concat();
-    match names.len() {
-        0 => Ok(node.remove_metadata_entry(KEY)?),
-        1..=NAMES_MAX => {
-            // If the metadata is too full for the hash, the marks alone may still fit.
-            let with_hash = format!("{marks}:{settings:016x}");
-            if node.pin_metadata_entry(KEY, &with_hash).is_err() {
-                node.pin_metadata_entry(KEY, &marks)?;
-            }
-            Ok(())
-        }
-        _ => Err(LeasesError::TooManyNames),
+/// Writes the metadata entry of `node`. `names` has the marks of each name that it competes for,
+/// and its role there.
+pub(crate) fn announce(
+    node: &Node,
+    settings: u64,
+    names: &[(&Marks, Role)],
+) -> Result<(), LeasesError> {
+    if names.is_empty() {
+        return Ok(node.remove_metadata_entry(KEY)?);
     }
+    if names.len() > NAMES_MAX {
+        return Err(LeasesError::TooManyNames);
+    }
+
+    let marks: String = names.iter().map(|(marks, role)| marks.of(*role)).collect();
+    let is_last_resort = names.iter().any(|(_, role)| role.is_candidate && role.lacks_store);
+    let all_marks = [marks.as_str(), if is_last_resort { NO_STORE } else { "" }].concat();
+
+    // If the metadata is too full for the whole entry, a shorter one may still fit.
+    let pin = |entry: &str| node.pin_metadata_entry(KEY, entry);
+    let whole = pin(&format!("{all_marks}:{settings:016x}"));
+    Ok(whole.or_else(|_| pin(&all_marks)).or_else(|_| pin(&marks))?)
 }
 
 /// The other members that compete for one name, according to their metadata.
@@ -87,6 +99,8 @@ pub(crate) struct Competitors {
     /// The members to which slots can be assigned. Suspect members are excluded, so that their
     /// slots can move before they are declared dead.
     pub(crate) candidates: Vec<NodeId>,
+    /// Whether some candidate does not announce that its store is unready.
+    pub(crate) have_ready_store: bool,
     /// The candidate that has won the election, if the name is one.
     pub(crate) leader: Option<NodeId>,
     /// The members that may become candidates again: suspect ones, and those that are stalled for
@@ -129,6 +143,7 @@ impl Competitors {
 
             if competes && member.state == State::Alive {
                 found.candidates.push(member.id);
+                found.have_ready_store |= !has(NO_STORE);
                 if found.leader.is_none() && has(&marks.leads) {
                     found.leader = Some(member.id);
                 }

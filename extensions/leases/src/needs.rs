@@ -9,6 +9,9 @@ use chinwag::{Node, Status};
 /// The time between two checks. No event reports that an outage has lasted long enough to count.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A function that returns whether the store with the checkpoints of the slots is ready on a node.
+pub(crate) type StoreCheck = Box<dyn Fn(&Node) -> bool + Send>;
+
 #[derive(Default)]
 pub(crate) struct Needs {
     pub(crate) conditions: BTreeSet<String>,
@@ -16,6 +19,11 @@ pub(crate) struct Needs {
     pub(crate) lacking: Option<String>,
     /// Whether a check of at least one condition has passed.
     were_met: bool,
+    /// The check of the store, if the slots have their checkpoints there. Unlike a condition, an
+    /// unready store stops no slot unless another node has a ready one.
+    pub(crate) store: Option<StoreCheck>,
+    /// Whether the last check of the store has failed.
+    pub(crate) lacks_store: bool,
 }
 
 /// A result of a check that differs from the last one.
@@ -32,6 +40,8 @@ impl Needs {
     }
 
     pub(crate) fn check(&mut self, node: &Node) -> Option<Change> {
+        self.lacks_store = self.store.as_ref().is_some_and(|is_ready| !is_ready(node));
+
         let was_lacking = self.lacking.take().is_some();
         let result = self.conditions.iter().try_for_each(|name| {
             node.check_need(name).inspect_err(|_| self.lacking = Some(name.clone()))
@@ -48,6 +58,6 @@ impl Needs {
 
     /// Returns the time of the check that follows one at `now`.
     pub(crate) fn next_check(&self, now: Instant) -> Option<Instant> {
-        (!self.conditions.is_empty()).then(|| now + CHECK_INTERVAL)
+        (!self.conditions.is_empty() || self.store.is_some()).then(|| now + CHECK_INTERVAL)
     }
 }

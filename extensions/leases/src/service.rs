@@ -97,7 +97,7 @@ pub(crate) struct AskCandidacy {
 pub(crate) enum Candidacy {
     /// The node does not compete for them.
     Absent,
-    /// The node competes, but reaches no quorum at present.
+    /// The node competes, but at present it reaches no quorum, or its store is unready.
     CutOff,
     /// The node has reached quorums for less than a term.
     New,

@@ -74,6 +74,9 @@ pub(crate) struct State {
     pub(crate) offers: BTreeMap<u32, (Inheritance, oneshot::Sender<Outcome>)>,
     /// Whether a `Kept` takes the leases. It gets every inherited state, so that it can save it.
     pub(crate) is_kept: bool,
+    /// Whether a last checkpoint has found no majority of the store during the node's leave.
+    #[cfg(feature = "store")]
+    pub(crate) has_saved_locally: bool,
     /// The troubles that were recently logged as warnings, each with its time.
     pub(crate) warnings: Vec<(Trouble, Instant)>,
 }
@@ -119,17 +122,23 @@ impl State {
     /// Returns whether this node wants leases. It does not if it lacks a condition, if they would
     /// go unused in an election, or if it would be the newcomer beside nodes that get the same
     /// slots from other voters.
-    fn wants_leases(&self) -> bool {
+    pub(crate) fn wants_leases(&self) -> bool {
         self.placement.is_some()
             && self.needs.are_met()
             && !self.is_idle()
             && (self.has_held || self.conflicts.is_empty())
     }
 
-    /// Returns whether slots can be assigned to this node: it wants leases, and is not cut off from
-    /// a quorum.
+    /// Returns whether this node leaves its slots to others, because only their stores are ready.
+    /// It serves each slot until another node takes it.
+    pub(crate) fn gives_way(&self) -> bool {
+        self.needs.lacks_store && self.others.have_ready_store
+    }
+
+    /// Returns whether slots can be assigned to this node: it wants leases, is not cut off from a
+    /// quorum, and does not give way.
     pub(crate) fn is_candidate(&self) -> bool {
-        self.wants_leases() && !self.holder.is_stalled()
+        self.wants_leases() && !self.holder.is_stalled() && !self.gives_way()
     }
 
     /// Returns the role that this node announces, or `None` if it does not compete.
@@ -139,12 +148,13 @@ impl State {
 
     /// Returns the role that this node has if it competes with `placement`.
     pub(crate) fn role_with(&self, placement: Placement) -> Role {
-        let can_begin = self.placement.is_none() && self.needs.are_met();
+        let can_begin = self.placement.is_none() && self.needs.are_met() && !self.gives_way();
         let leads = match placement {
             Placement::Election => Some(self.leads),
             Placement::ByRank => None,
         };
-        Role { is_candidate: can_begin || self.is_candidate(), leads }
+        let is_candidate = can_begin || self.is_candidate();
+        Role { is_candidate, lacks_store: self.needs.lacks_store, leads }
     }
 }
 
@@ -166,6 +176,8 @@ impl Set {
             signals: BTreeMap::new(),
             offers: BTreeMap::new(),
             is_kept: false,
+            #[cfg(feature = "store")]
+            has_saved_locally: false,
             warnings: Vec::new(),
         });
 
@@ -229,7 +241,8 @@ impl Set {
 
     /// Returns up to `count` candidates, [ranked] for `slot`. The first one should hold the slot.
     pub(crate) fn owners(&self, state: &State, slot: u32, count: usize) -> Picks {
-        let leader = if state.leads { Some(self.shared.runtime.id()) } else { state.others.leader };
+        let leads = state.leads && !state.gives_way();
+        let leader = if leads { Some(self.shared.runtime.id()) } else { state.others.leader };
         ranked(&state.ranking, leader, (&self.name, slot), count)
     }
 
@@ -318,6 +331,9 @@ impl Set {
             if !state.wants_leases() {
                 Candidacy::Absent
             } else if state.holder.is_stalled() || !quorum.has_contact(now.mono) {
+                Candidacy::CutOff
+            } else if state.gives_way() {
+                // The asker may be the last node with a ready store, and so must ask again.
                 Candidacy::CutOff
             } else if quorum.is_stable(now.mono) {
                 Candidacy::Stable

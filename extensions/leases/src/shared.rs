@@ -15,6 +15,7 @@ use chinwag::{Client, Code, Member, Node, NodeId, NodeRuntime, Service, Status};
 use tokio::sync::{Notify, Semaphore};
 
 use crate::error::LeasesError;
+use crate::keep::UnsavedAge;
 use crate::limits::OFFERS_LEN_MAX;
 use crate::machine::{Quorum, Term, Voter, VoterList};
 use crate::marks::{self, Role};
@@ -55,6 +56,8 @@ pub(crate) struct Shared {
     pub(crate) handed_over: Counter,
     pub(crate) hand_overs_failed: Counter,
     pub(crate) held: Mutex<Gauge>,
+    pub(crate) saves_failed: Counter,
+    pub(crate) unsaved_age: UnsavedAge,
 }
 
 impl Shared {
@@ -81,6 +84,9 @@ impl Shared {
             hand_overs_failed: node
                 .counter("chinwag_leases_hand_overs_failed_total", "States not handed over.")?,
             held: node.gauge("chinwag_leases_held", "Leases that this node holds.")?.into(),
+            saves_failed: node
+                .counter("chinwag_leases_saves_failed_total", "Checkpoints that were not saved.")?,
+            unsaved_age: UnsavedAge::new(node)?,
         })
     }
 
@@ -139,10 +145,10 @@ impl Shared {
             }
 
             let Some(role) = set.state().role() else { continue };
-            names.push(set.marks.of(role));
+            names.push((&set.marks, role));
         }
         if let Some((set, role)) = planned {
-            names.push(set.marks.of(role));
+            names.push((&set.marks, role));
         }
 
         marks::announce(node, self.settings, &names)

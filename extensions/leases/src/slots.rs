@@ -60,8 +60,9 @@ impl Slots {
     /// and [`Slots::next`] waits. Afterwards the node competes again, unless the program has
     /// [withdrawn](Slots::withdraw).
     ///
-    /// If all nodes lack a condition, as when Raft has no majority, no node holds the slots. State
-    /// that is only in their memory is lost then.
+    /// If all nodes lack a condition, as when Raft has no majority, no node holds the slots. A
+    /// node with a state to hand over then keeps its slot reserved, and gives the state to the
+    /// first node that competes again, which can be itself.
     ///
     /// # Errors
     /// The node has no condition of such a name, or has ended.

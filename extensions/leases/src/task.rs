@@ -48,6 +48,7 @@ struct Effects {
     /// The slots that this node holds and another one should, each with that node.
     misplaced: Vec<(u32, NodeId)>,
     has_new_role: bool,
+    begins_to_give_way: bool,
     has_stalled: bool,
     has_unused_lease: bool,
 }
@@ -224,7 +225,10 @@ impl Task {
             is_election && holder.held(now, 0).is_some_and(|ticket| !holder.is_ending(now, ticket));
 
         let role = state.role();
+        let gives_way =
+            |role: Option<Role>| role.is_some_and(|it| it.lacks_store && !it.is_candidate);
         effects.has_new_role = role != self.role;
+        effects.begins_to_give_way = gives_way(role) && !gives_way(self.role) && state.has_held;
         self.role = role;
         if effects.has_new_role {
             self.set.rank(state);
@@ -310,7 +314,7 @@ impl Task {
         if effects.has_new_role
             && let Some(node) = shared.node.upgrade()
         {
-            _ = shared.announce(&node, &lock(&shared.sets), None); // the entry keeps its length
+            _ = shared.announce(&node, &lock(&shared.sets), None); // its shortest form still fits
             shared.recheck.notify_one();
             task_waker.notify_one(); // the slots that this node should request have changed
         }
@@ -379,6 +383,9 @@ impl Task {
         if effects.has_stalled {
             let why = self.describe_replies();
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
+        }
+        if effects.begins_to_give_way {
+            info!(target: LOG, %local, name, "this node takes no slots while its store is unready");
         }
         if effects.has_unused_lease {
             warn!(target: LOG, %local, name, "a lease has waited a whole term for `Slots::next`");

@@ -15,6 +15,9 @@ pub(crate) enum Trouble {
     HandOver(Discriminant<HandOverError>),
     NeverTaken,
     NotEncoded,
+    FieldDropped,
+    SavedLocally,
+    Unsaved,
     Spoiled,
     Failed(Step),
     Slow(Step),
@@ -24,6 +27,7 @@ pub(crate) enum Trouble {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     Load,
+    ReadState,
     LoadCheckpoint,
     SaveCheckpoint,
 }
@@ -32,6 +36,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Load => "a slot is not served, because `load`",
+            Self::ReadState => "a slot is not served, because reading what was handed over",
             Self::LoadCheckpoint => "a slot is not served, because loading its checkpoint",
             Self::SaveCheckpoint => "a slot has unsaved changes, because saving its checkpoint",
         })

@@ -32,6 +32,8 @@ mod sync;
 
 pub use api::backup::{ExportError, ImportError, Imported};
 pub use api::extension::StoreExtension;
+#[doc(hidden)]
+pub use api::keyspace::Located;
 pub use api::keyspace::{Keyspace, Page, Update, Watcher, Written};
 pub use api::operator;
 pub use api::store::Store;

@@ -2,9 +2,16 @@
 
 mod calls;
 mod checkpoints;
+mod commits;
+mod deployment;
 mod handles;
 mod in_store;
+mod outages;
+mod overload;
+mod programs;
+mod releases;
 mod rig;
 mod rollouts;
+mod stops;
 mod table;
 mod under_chaos;

@@ -120,7 +120,7 @@ fn load_inherits_the_message_of_a_program_without_keep_even_after_a_failure() {
 }
 
 #[test]
-fn states_that_are_never_taken_give_one_warning_on_each_side() {
+fn a_message_that_load_does_not_inherit_stops_its_slot_and_goes_back_unchanged() {
     check(0..1, |world| async move {
         let warnings = Log::warnings();
         let rig = Rig::new(&world, Size::plain(2), by_hand).await;
@@ -128,15 +128,26 @@ fn states_that_are_never_taken_give_one_warning_on_each_side() {
 
         rig.install(plain);
         rig.roll(1).await;
-        let held = world.node(1).expect("it runs").stats().extension("chinwag_leases_held");
-        assert!(held > Some(1), "several states are lost");
-        assert_eq!(warnings.of(2, "never taken: its holder did not use `keep`").len(), 1);
+        assert_eq!(rig.try_add(&rig.key_on(1), 0), None);
+        assert_eq!(warnings.of(2, "did not inherit it: its holder did not use `keep`").len(), 1);
+        assert!(!world.node(1).expect("it runs").readiness().is_ready());
 
-        // The old program logs when it gives up the leases whose state it could not read.
         rig.stop(&[1]).await;
-        rig.parts(0).slots.withdraw();
+        assert_eq!(rig.count_at(0, 1).await, KEYS);
+    });
+}
+
+#[test]
+fn a_program_without_keep_warns_of_the_states_that_it_never_takes() {
+    check(0..1, |world| async move {
+        let warnings = Log::warnings();
+        let rig = Rig::new(&world, Size::plain(2), plain).await;
+        rig.install(by_hand);
+        rig.roll(1).await;
+
+        rig.parts(1).slots.withdraw();
         world.run_for(secs(1)).await;
-        assert_eq!(warnings.of(1, "never taken: it has another layout").len(), 1);
+        assert_eq!(warnings.of(2, "never taken: it has another layout").len(), 1);
     });
 }
 
@@ -173,25 +184,5 @@ fn a_checkpoint_of_another_type_is_not_served_until_load_inherits_it() {
         });
         rig.crash(0).await;
         assert_eq!(rig.count_at(1, 2).await, KEYS);
-    });
-}
-
-#[test]
-fn a_checkpoint_stands_in_for_a_state_that_load_does_not_take() {
-    check(0..1, |world| async move {
-        let table = Table::default();
-        let program = move |parts: Parts| {
-            Ok(shards(parts.slots.keep_with_checkpoints(table.clone(), secs(1), empty)?))
-        };
-        let rig = Rig::new(&world, Size::plain(2), program).await;
-        let key = rig.key_on(1);
-        rig.add(&key, 5).await;
-        world.run_for(secs(1)).await;
-
-        rig.install(by_hand);
-        rig.roll(1).await;
-        assert_eq!(rig.add(&key, 0).await, 0, "the program without `keep` cannot read the state");
-        rig.stop(&[1]).await;
-        assert_eq!(rig.add(&key, 0).await, 5);
     });
 }

@@ -138,6 +138,11 @@ pub trait ConditionExt {
     /// Reports a failure that only a restart repairs, which ends [`Node::run`](crate::Node::run).
     fn set_failed_fatally(&self, reason: String);
 
+    /// Reports that the leave has lost work, so that [`Node::run`](crate::Node::run) fails. Does
+    /// nothing unless `run` has begun the leave. It works until the node has shut down, even if the
+    /// condition was removed.
+    fn fail_leave(&self, reason: String);
+
     /// Sets how the calls that need this condition are treated until it is next met. A new
     /// condition has [`Grace::None`]. Does nothing while the condition is met.
     fn set_grace(&self, grace: Grace);
@@ -154,6 +159,15 @@ impl ConditionExt for Condition {
         }
         drop(table);
         self.all.waiters.wake_all();
+    }
+
+    fn fail_leave(&self, reason: String) {
+        let mut table = lock(&self.all.table);
+        if table.is_run_leaving {
+            let name = self.name.to_string();
+            let status = ConditionStatus { name, state: ConditionState::Failed, reason };
+            table.task_failure.get_or_insert(status);
+        }
     }
 
     fn set_grace(&self, grace: Grace) {
@@ -188,7 +202,7 @@ struct Table {
     /// The first failure that only a restart repairs.
     fatal_failure: Option<ConditionStatus>,
     has_set_up_ended: bool,
-    /// The first failure of a critical task.
+    /// The first failure of a critical task, or the first loss of work in the leave.
     task_failure: Option<ConditionStatus>,
     /// Whether `Node::run` has begun the node's leave. Otherwise a leave is an operator's.
     is_run_leaving: bool,

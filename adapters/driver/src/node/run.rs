@@ -49,7 +49,8 @@ impl Node {
     /// See [`RunError`]. Exit with a failure then, so that the process is restarted. The run also
     /// fails after `stop`, if a critical task fails during the leave, or if
     /// [`drain_timeout`](Node::drain_timeout) cuts off a critical task, the holder of a
-    /// [work guard](Node::work_guard), or the handling of a one-way message.
+    /// [work guard](Node::work_guard), or the handling of a one-way message. So it does if the
+    /// leave loses the state of a kept slot (`docs/leases.md`).
     pub fn run<T>(
         &self,
         set_up: impl Future<Output = Result<T, Box<dyn Error + Send + Sync>>>,

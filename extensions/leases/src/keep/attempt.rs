@@ -15,12 +15,12 @@ use crate::warnings::{Step, Trouble};
 /// The interval at which an unfinished step is logged. By default, calls give up after as long.
 const SLOW: Duration = Duration::from_secs(10);
 
-/// Runs `work`, which is `step` for `lease`. Logs an error or a panic, and returns `None` for both.
+/// Runs `work`, which is `step` for `lease`. Logs its error, or its panic as an error.
 pub(super) async fn once<T>(
     lease: &LeaseInfo,
     step: Step,
     work: impl Future<Output = Result<T, BoxError>>,
-) -> Option<T> {
+) -> Result<T, BoxError> {
     let warn_if_slow = async {
         let mut time = Duration::ZERO;
         loop {
@@ -30,14 +30,11 @@ pub(super) async fn once<T>(
         }
     };
 
-    let caught = or(AssertUnwindSafe(work).catch_unwind(), warn_if_slow).await;
-    match caught.unwrap_or_else(|panic| Err(error_of(&*panic))) {
-        Ok(value) => Some(value),
-        Err(error) => {
-            lease.warn(Trouble::Failed(step), format_args!("{step} has failed: {error}"));
-            None
-        }
+    let result = or(catching(work), warn_if_slow).await;
+    if let Err(error) = &result {
+        lease.warn(Trouble::Failed(step), format_args!("{step} has failed: {error}"));
     }
+    result
 }
 
 /// Repeats `work` as [`once`] runs it, until it succeeds.
@@ -49,13 +46,20 @@ pub(super) async fn until_done<T, F: Future<Output = Result<T, BoxError>>>(
     let window = lease.term().window();
     let mut pause = window / 4;
     loop {
-        if let Some(value) = once(lease, step, work()).await {
+        if let Ok(value) = once(lease, step, work()).await {
             return value;
         }
 
         lease.runtime().sleep(pause).await;
         pause = (pause * 2).min(window * 2);
     }
+}
+
+/// Awaits `work`, and turns its panic into an error.
+pub(super) async fn catching<T>(
+    work: impl Future<Output = Result<T, BoxError>>,
+) -> Result<T, BoxError> {
+    AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|panic| Err(error_of(&*panic)))
 }
 
 /// Runs `work`, and turns its panic into an error.

@@ -1,5 +1,6 @@
 //! [`Checkpoints`]: the place where the states of slots survive their holders.
 
+use std::any::Any;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 use chinwag::{Bytes, NodeRuntime};
 
+use super::traffic::Traffic;
 use crate::error::BoxError;
 use crate::machine::{Term, Ticket};
 use crate::set::Set;
@@ -47,6 +49,9 @@ use crate::warnings::{self, Trouble};
 ///
 /// An error or a panic is logged, and the call is repeated. A future can be dropped when its slot
 /// moves on. Give your queries a timeout, because a slot's next save waits for the running one.
+///
+/// A node runs more calls at once while they stay quick, and fewer when they slow down or fail.
+/// Loads come before the saves that no commit and no leave waits for.
 pub trait Checkpoints: Send + Sync + 'static {
     /// Saves `state`, which is CBOR, as the checkpoint of the slot of `lease`. `number` counts the
     /// saves of that lease from 1. Does nothing if the slot has a checkpoint with a higher token,
@@ -108,6 +113,19 @@ impl LeaseInfo {
         self.set.held(self.ticket.slot) == Some(self.ticket)
     }
 
+    /// Returns whether the node leaves in good order.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.set.shared.is_leaving()
+    }
+
+    pub(super) fn set(&self) -> &Arc<Set> {
+        &self.set
+    }
+
+    pub(super) fn ticket(&self) -> Ticket {
+        self.ticket
+    }
+
     pub(super) fn runtime(&self) -> &NodeRuntime {
         &self.set.shared.runtime
     }
@@ -131,17 +149,30 @@ impl fmt::Debug for LeaseInfo {
     }
 }
 
-/// The place and the interval of the checkpoints of one name.
-#[derive(Clone)]
+/// The error of a last save that has reached only the local replica of the store.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the last checkpoint is only on this node's replica, because the store has no majority; start \
+     this node together with the others, or they load an older one"
+)]
+pub(super) struct SavedLocally;
+
+/// The error of a load that fails until an operator acts, and so makes the node unready.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Unreadable(pub(super) String);
+
+/// The place, the interval and the running calls of the checkpoints of one name.
 pub(super) struct Checkpointing {
-    pub(super) checkpoints: Arc<dyn AnyCheckpoints>,
+    pub(super) checkpoints: Box<dyn AnyCheckpoints>,
     pub(super) interval: Duration,
+    pub(super) traffic: Traffic,
 }
 
 type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send + 'a>>;
 
 /// [`Checkpoints`] as a trait object.
-pub(super) trait AnyCheckpoints: Send + Sync {
+pub(super) trait AnyCheckpoints: Any + Send + Sync {
     fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> Call<'a, ()>;
 
     fn load<'a>(&'a self, lease: &'a LeaseInfo) -> Call<'a, Option<Bytes>>;

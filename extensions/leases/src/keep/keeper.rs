@@ -1,31 +1,27 @@
 //! [`Keeper`]: takes the leases of a name, and serves each in a task of its own.
 
-use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
 
 use chinwag::cluster::{Leaving, WorkGuard};
 use futures_lite::future::or;
 
 use super::cell::{Cell, Cells};
 use super::checkpoints::LeaseInfo;
-use super::loader::{Loader, cargo_of};
-use super::saver::{Saver, Saving};
-use crate::error::HandOverError;
-use crate::hand_over::Passing;
+use super::departure::{Departure, Fallback};
+use super::health::Health;
+use super::loader::Loader;
+use super::saver::Saver;
+use super::state::{cargo_of, cbor_in};
 use crate::lease::Lease;
 use crate::service::Cargo;
-use crate::slots::Slots;
+use crate::slots::{Held, Slots};
 use crate::warnings::Trouble;
-
-/// The time after which a state is saved although its hand-over goes on. Without a majority of the
-/// voters, that can last until a leave has no time left, or the next holder has loaded.
-const HAND_OVER_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct Keeper {
     pub(super) slots: Slots,
     pub(super) cells: Arc<Cells>,
     pub(super) loader: Loader,
+    pub(super) health: Arc<Health>,
 }
 
 impl Keeper {
@@ -55,66 +51,74 @@ impl Keeper {
         let filed = self.cells.add(LeaseInfo::new(set.clone(), lease.ticket()));
         let cell = &filed.cell;
         let checkpointing = self.loader.checkpointing.clone();
-        let saving = checkpointing.map(|settings| Saver::spawn(cell.clone(), settings, guard));
+        let saving =
+            checkpointing.map(|it| Saver::spawn(cell.clone(), it, self.health.clone(), guard));
 
         // `serve` comes first, so that even an ending lease opens its state, and can save it.
         let mut cargo = lease.take_cargo();
-        or(self.serve(cell, &mut cargo), lease.ending()).await;
+        or(self.serve(cell, lease.predecessor(), &mut cargo), lease.ending()).await;
 
-        match cell.close() {
-            Ok(Some(bytes)) => cargo = cargo_of(bytes),
-            // A state of another type that `load` has not converted yet moves on unchanged.
-            Ok(None) => {}
+        let closed = cell.close();
+        finish_commits(cell).await;
+
+        let mut fallback = saving.map_or(Fallback::Nothing, Fallback::Save);
+        let passing = match closed {
+            Ok(Some(bytes)) => lease.pass(cargo_of(bytes)),
+            // The state of a program without `keep` moves on unchanged.
+            Ok(None) if matches!(cargo, Cargo::State { .. }) => {
+                if self.loader.checkpointing.is_some() {
+                    fallback = Fallback::Unsavable;
+                }
+                lease.pass(cargo.clone())
+            }
+            Ok(None) => return lease.pass(Cargo::Nothing).finish(None),
             Err(error) => {
                 set.shared.hand_overs_failed.add(1);
-                let message = format!("the state was not handed over: {error}");
+                let message = format!("a slot cannot move to another node: {error}");
                 cell.lease.warn(Trouble::NotEncoded, message);
+                lease.pass(Cargo::Pushed).only_to_this_node()
             }
-        }
+        };
 
-        let has_state = matches!(cargo, Cargo::State { .. });
-        let passing = lease.pass(cargo);
-        match saving {
-            Some(saving) if has_state => hand_over_or_save(&cell.lease, passing, saving).await,
-            Some(saving) => {
-                saving.task.abort();
-                passing.finish(None);
-            }
-            None => passing.finish(None),
-        }
+        drop(cargo);
+        Departure::new(cell, &self.health, passing, fallback).run().await;
     }
 
     /// Loads the state of `cell`, and loads it again whenever a panic has discarded it. Never ends.
-    async fn serve<T>(&self, cell: &Cell, cargo: &mut Cargo) -> T {
-        loop {
-            cell.open(self.loader.load(&cell.lease, cargo).await);
+    /// `predecessor` is the token of the lease that has passed the slot on.
+    async fn serve<T>(&self, cell: &Cell, predecessor: Option<u64>, cargo: &mut Cargo) -> T {
+        if let Some(bytes) = cbor_in(cargo) {
+            cell.receive(bytes.clone());
+        }
 
-            cell.spoiled().await;
-            let message = "the closure of `with` has panicked, so the slot loads again";
+        let slot = cell.lease.slot();
+        let earlier = predecessor.and_then(|token| self.cells.get(Held { slot, token }));
+        if !earlier.is_some_and(|earlier| cell.open_stranded(&earlier)) {
+            cell.open(self.loader.load(&cell.lease, &self.health, cargo).await);
+        }
+
+        loop {
+            cell.emptied().await;
+            let message = "a closure that changes the state has panicked, so the slot loads again";
             cell.lease.warn(Trouble::Spoiled, message);
+
+            cell.open(self.loader.load(&cell.lease, &self.health, cargo).await);
         }
     }
 }
 
-/// Hands a state over, and saves it once more unless another node soon takes it.
-async fn hand_over_or_save(lease: &LeaseInfo, mut passing: Passing, saving: Saving) {
-    let Saving { last_call, task } = saving;
+/// Holds the ending lease of `cell` until its commits have ended. Fails those whose save hangs, or
+/// outlasts the lease.
+async fn finish_commits(cell: &Cell) {
+    let lease = &cell.lease;
     let runtime = lease.runtime();
+    let term = lease.term();
+    let deadline = runtime.now().mono + term.ending_max();
 
-    // The end of the offers drops this future, and so makes the last call too.
-    let call_soon = async move {
-        runtime.sleep(HAND_OVER_WAIT).await;
-        drop(last_call);
-        pending().await
-    };
-    let end = or(passing.offer_until_deadline(), call_soon).await;
-
-    match &end {
-        // The heir saves the state.
-        Some(Ok(_)) => task.abort(),
-        Some(Err(HandOverError::Lapsed)) | None => {}
-        // The slot stays reserved meanwhile, so that its next holder loads this checkpoint.
-        Some(Err(_)) => _ = runtime.timeout(lease.term().ending_max(), task).await,
+    while cell.has_commits() && lease.is_held() && runtime.now().mono < deadline {
+        let until = deadline + term.window() * 2;
+        lease.set().update(|state, _| state.holder.extend_until(lease.ticket(), until));
+        _ = runtime.timeout(term.window() / 2, cell.commits_ended()).await;
     }
-    _ = passing.conclude(end).await;
+    cell.fail_commits();
 }

@@ -1,78 +1,23 @@
 //! [`Loader`]: finds the state with which a lease begins.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use chinwag::messages::{Cbor, Described, Received};
+use chinwag::Bytes;
+use chinwag::extension::excerpt;
 use chinwag::runtime::BoxFuture;
-use chinwag::{Bytes, body};
 
-use super::attempt::until_done;
-use super::cell::{AnyState, Loaded};
-use super::checkpoints::{AnyCheckpoints, Checkpointing, LeaseInfo};
-use crate::error::{BoxError, InheritError};
+use super::attempt::{catching, until_done};
+use super::cell::Loaded;
+use super::checkpoints::{Checkpointing, LeaseInfo, Unreadable};
+use super::health::{Health, Reading};
+use super::loading::{Loading, Offer};
+use super::state::{AnyState, Decoded, cargo_of, cbor_in};
+use super::traffic::Call;
+use crate::error::BoxError;
 use crate::service::Cargo;
 use crate::warnings::{Step, Trouble};
-
-/// The argument of the function `load` of [`Slots::keep`](crate::Slots::keep): a slot that needs a
-/// state.
-pub struct Loading {
-    lease: LeaseInfo,
-    /// The state of another type, if there is one.
-    cargo: Cargo,
-    is_taken: Arc<AtomicBool>,
-}
-
-impl Loading {
-    /// Returns the number of the slot.
-    pub fn slot(&self) -> u32 {
-        self.lease.slot()
-    }
-
-    /// Returns the [fencing token](crate::Lease::token) of the slot's lease.
-    pub fn token(&self) -> u64 {
-        self.lease.token()
-    }
-
-    /// Returns the slot's state, if it was handed over or saved as another type than the one that
-    /// this program keeps. If the other program uses `keep` with the type `Old`, ask for
-    /// `Cbor<Old>`. If it calls [`Lease::hand_over`](crate::Lease::hand_over), ask for its message:
-    ///
-    /// ```
-    /// # use chinwag::message;
-    /// # use chinwag_leases::{BoxError, Loading};
-    /// #[message]
-    /// struct OldShard { count: u64 }
-    ///
-    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
-    /// struct Shard { count: u64 }
-    ///
-    /// async fn load(slot: Loading) -> Result<Shard, BoxError> {
-    ///     let Some(old) = slot.inherit::<OldShard>()? else { return Ok(Shard::default()) };
-    ///     Ok(Shard { count: old.count.to_native() })
-    /// }
-    /// ```
-    ///
-    /// A handed-over state that `load` does not take is lost, with a warning. The slot then takes
-    /// its checkpoint, if it has one. A checkpoint that `load` does not take stays, and its slot is
-    /// not served.
-    ///
-    /// # Errors
-    /// [`InheritError`] if the state is not a valid `B`. Another type can then be tried.
-    pub fn inherit<B: Described>(&self) -> Result<Option<Received<B>>, InheritError> {
-        let state = self.cargo.decode::<B>()?;
-        self.is_taken.fetch_or(state.is_some(), Relaxed);
-        Ok(state)
-    }
-}
-
-impl fmt::Debug for Loading {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Loading").field(&self.lease).finish()
-    }
-}
 
 type Made = Result<Box<dyn AnyState>, BoxError>;
 
@@ -80,8 +25,8 @@ type Made = Result<Box<dyn AnyState>, BoxError>;
 pub(super) struct Loader {
     /// The program's function `load`.
     pub(super) load: Box<dyn Fn(Loading) -> BoxFuture<Made> + Send + Sync>,
-    pub(super) decode: fn(Bytes) -> Made,
-    pub(super) checkpointing: Option<Checkpointing>,
+    pub(super) decode: fn(&Bytes) -> Result<Decoded, BoxError>,
+    pub(super) checkpointing: Option<Arc<Checkpointing>>,
 }
 
 impl Loader {
@@ -89,87 +34,101 @@ impl Loader {
     /// Repeats a step that fails, because the next one would give an older state.
     ///
     /// `cargo` is emptied only at the end, so that it can be passed on if the lease ends first.
-    pub(super) async fn load(&self, lease: &LeaseInfo, cargo: &mut Cargo) -> Loaded {
-        let Cargo::State { fingerprint, bytes } = &*cargo else {
-            return self.load_vacant(lease, None).await;
-        };
+    pub(super) async fn load(
+        &self,
+        lease: &LeaseInfo,
+        health: &Health,
+        cargo: &mut Cargo,
+    ) -> Loaded {
+        let reading = health.reading(lease);
 
-        let decoded = if *fingerprint == cbor_fingerprint() {
-            (self.decode)(bytes.clone())
-        } else {
-            Err("its holder did not use `keep`".into())
-        };
-        let loaded = match decoded {
-            Ok(state) => Loaded { state, is_unsaved: true },
-            Err(why) => self.load_other_type(lease, cargo, why).await,
-        };
-
-        *cargo = Cargo::Nothing;
-        loaded
-    }
-
-    /// Lets the program convert the state in `cargo`, which cannot be decoded for the reason `why`.
-    async fn load_other_type(&self, lease: &LeaseInfo, cargo: &Cargo, why: BoxError) -> Loaded {
-        let made = until_done(lease, Step::Load, || self.call_load(lease, cargo.clone())).await;
-        if made.is_unsaved {
-            return made;
+        if matches!(cargo, Cargo::State { .. }) {
+            let read = || self.read(lease, &reading, cargo);
+            let Loaded { state, .. } = until_done(lease, Step::ReadState, read).await;
+            *cargo = Cargo::Nothing;
+            return Loaded { state, is_unsaved: true };
         }
 
-        let loaded = self.load_vacant(lease, Some(made)).await;
-        let message = format!("inherited state was never taken: {why}; let `load` inherit it");
-        lease.warn(Trouble::NeverTaken, message);
-        loaded
-    }
-
-    /// Returns the checkpoint, else `made`, else a new result of the program's `load`.
-    async fn load_vacant(&self, lease: &LeaseInfo, made: Option<Loaded>) -> Loaded {
-        if let Some(Checkpointing { checkpoints, .. }) = &self.checkpointing {
-            let load = || self.load_checkpoint(lease, &**checkpoints);
+        if let Some(checkpointing) = &self.checkpointing {
+            let load = || self.load_checkpoint(lease, &reading, checkpointing);
             if let Some(loaded) = until_done(lease, Step::LoadCheckpoint, load).await {
                 return loaded;
             }
         }
-
-        match made {
-            Some(made) => made,
-            None => until_done(lease, Step::Load, || self.call_load(lease, Cargo::Nothing)).await,
-        }
+        until_done(lease, Step::Load, || self.call_load(lease, Offer::Nothing)).await
     }
 
     async fn load_checkpoint(
         &self,
         lease: &LeaseInfo,
-        checkpoints: &dyn AnyCheckpoints,
+        reading: &Reading<'_>,
+        Checkpointing { checkpoints, traffic, .. }: &Checkpointing,
     ) -> Result<Option<Loaded>, BoxError> {
-        let Some(bytes) = checkpoints.load(lease).await? else { return Ok(None) };
-        let why = match (self.decode)(bytes.clone()) {
-            Ok(state) => return Ok(Some(Loaded { state, is_unsaved: false })),
-            Err(why) => why,
+        let turn = traffic.turn(Call::Load, None).await;
+        let bytes = match turn.run(checkpoints.load(lease)).await {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return Ok(None),
+            Err(error) => {
+                if error.is::<Unreadable>() {
+                    reading.fail(&error);
+                }
+                return Err(error);
+            }
         };
 
-        let made = self.call_load(lease, cargo_of(bytes)).await?;
-        if !made.is_unsaved {
-            return Err(format!("it has another type, and `load` did not inherit it: {why}").into());
-        }
-        Ok(Some(made))
+        traffic.note_len(bytes.len());
+        self.read(lease, reading, &cargo_of(bytes)).await.map(Some)
     }
 
-    /// Calls the program's `load`. Its result is unsaved if it has taken the state in `cargo`.
-    async fn call_load(&self, lease: &LeaseInfo, cargo: Cargo) -> Result<Loaded, BoxError> {
+    /// Returns the state in `cargo`, which the program's `load` may convert. It is unsaved if so.
+    async fn read(
+        &self,
+        lease: &LeaseInfo,
+        reading: &Reading<'_>,
+        cargo: &Cargo,
+    ) -> Result<Loaded, BoxError> {
+        let decoded = match cbor_in(cargo) {
+            Some(bytes) => (self.decode)(bytes),
+            None => Err("its holder did not use `keep`".into()),
+        };
+
+        match decoded {
+            Ok(Decoded { state, ignored_field: None }) => Ok(Loaded { state, is_unsaved: false }),
+            Ok(Decoded { state, ignored_field: Some(field) }) => {
+                let offer = Offer::PartlyRead(cargo.clone());
+                self.convert(lease, offer).await.or_else(|outcome| {
+                    let field = excerpt(field.escape_debug());
+                    let message = format!("a state loses the unknown field `{field}`: {outcome}");
+                    lease.warn(Trouble::FieldDropped, message);
+                    Ok(Loaded { state, is_unsaved: false })
+                })
+            }
+            Err(why) => {
+                let offer = Offer::Unreadable(cargo.clone());
+                self.convert(lease, offer).await.map_err(|outcome| {
+                    let message = format!("its state has another type, and {outcome}: {why}");
+                    reading.fail(&message);
+                    message.into()
+                })
+            }
+        }
+    }
+
+    /// Lets the program's `load` inherit a state. The error says what `load` has done instead.
+    async fn convert(&self, lease: &LeaseInfo, offer: Offer) -> Result<Loaded, String> {
+        match catching(self.call_load(lease, offer)).await {
+            Ok(made) if made.is_unsaved => Ok(made),
+            Ok(_) => Err("`load` did not inherit it".to_owned()),
+            Err(error) => Err(format!("`load` has failed ({error})")),
+        }
+    }
+
+    /// Calls the program's `load`. Its result is unsaved if it has taken the state of `offer`.
+    async fn call_load(&self, lease: &LeaseInfo, offer: Offer) -> Result<Loaded, BoxError> {
         let is_taken = Arc::new(AtomicBool::new(false));
-        let loading = Loading { lease: lease.clone(), cargo, is_taken: is_taken.clone() };
+        let loading = Loading { lease: lease.clone(), offer, is_taken: is_taken.clone() };
 
         let state = (self.load)(loading).await?;
         Ok(Loaded { state, is_unsaved: is_taken.load(Relaxed) })
     }
-}
-
-/// Returns the cargo of an encoded state.
-pub(super) fn cargo_of(bytes: Bytes) -> Cargo {
-    Cargo::State { fingerprint: cbor_fingerprint(), bytes }
-}
-
-/// Returns the fingerprint that `Cbor<T>` has for every `T`.
-fn cbor_fingerprint() -> u64 {
-    body::fingerprint::<Cbor<()>>()
 }

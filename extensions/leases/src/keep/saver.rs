@@ -2,110 +2,236 @@
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use chinwag::cluster::WorkGuard;
 use chinwag::node_runtime::JoinHandle;
 use chinwag::protocol::time::Instant;
-use futures_lite::future::or;
-use tokio::sync::oneshot;
+use futures_lite::future::{or, yield_now};
 
 use super::attempt;
 use super::cell::Cell;
-use super::checkpoints::Checkpointing;
+use super::changes::Need;
+use super::checkpoints::{Checkpointing, LeaseInfo, SavedLocally};
+use super::health::Health;
+use super::traffic::{Call, Turn};
 use crate::error::BoxError;
-use crate::warnings::Step;
+use crate::warnings::{Step, Trouble};
 
-/// The handle of a running [`Saver`].
+/// The handle of a running [`Saver`]. Dropping it ends the saver.
 pub(super) struct Saving {
-    /// Dropping this makes the saver save once more, without waiting for the interval, and end.
-    pub(super) last_call: oneshot::Sender<()>,
-    pub(super) task: JoinHandle<()>,
+    task: JoinHandle<()>,
+    is_hopeless: Arc<AtomicBool>,
 }
 
+impl Saving {
+    pub(super) fn has_ended(&self) -> bool {
+        self.task.is_finished()
+    }
+
+    /// Returns whether the last save of the lease has not ended, and may soon succeed.
+    pub(super) fn is_promising(&self) -> bool {
+        !self.has_ended() && !self.is_hopeless.load(Relaxed)
+    }
+
+    /// Waits for the saver's end for at most half a window of `lease`. Returns whether it has come.
+    pub(super) async fn ends_soon(&mut self, lease: &LeaseInfo) -> bool {
+        let time = lease.term().window() / 2;
+        self.has_ended() || lease.runtime().timeout(time, &mut self.task).await.is_ok()
+    }
+}
+
+impl Drop for Saving {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// The task that saves one cell. If it ends before the cell's changes are saved or handed over, it
+/// reports their loss.
 pub(super) struct Saver {
     cell: Arc<Cell>,
-    checkpointing: Checkpointing,
+    checkpointing: Arc<Checkpointing>,
+    health: Arc<Health>,
     /// The number of the latest save, even if it has failed.
     number: u64,
+    /// The size of the state at the latest save, in bytes.
+    len: Option<usize>,
     /// The hash of the state of the latest save, if that has succeeded.
     saved_hash: Option<u64>,
+    /// The reason why the latest save has failed, if it has.
+    failure: Option<String>,
+    /// Whether the last save fails, and no slot was saved for a while.
+    is_hopeless: Arc<AtomicBool>,
     /// Delays a leave until the saver has ended.
     _guard: Option<Arc<WorkGuard>>,
+}
+
+/// The place that a state has reached.
+#[derive(Clone, Copy)]
+enum Saved {
+    Durably,
+    /// See [`SavedLocally`].
+    Locally,
 }
 
 impl Saver {
     /// Starts a task that saves the state of `cell`.
     pub(super) fn spawn(
         cell: Arc<Cell>,
-        checkpointing: Checkpointing,
+        checkpointing: Arc<Checkpointing>,
+        health: Arc<Health>,
         guard: Option<Arc<WorkGuard>>,
     ) -> Saving {
         let runtime = cell.lease.runtime().clone();
-        let saver = Self { cell, checkpointing, number: 0, saved_hash: None, _guard: guard };
+        let is_hopeless = Arc::new(AtomicBool::new(false));
+        let mut saver = Self {
+            cell,
+            checkpointing,
+            health,
+            number: 0,
+            len: None,
+            saved_hash: None,
+            failure: None,
+            is_hopeless: is_hopeless.clone(),
+            _guard: guard,
+        };
 
-        let (last_call, called) = oneshot::channel();
-        Saving { last_call, task: runtime.spawn(saver.run(called)) }
+        let task = runtime.spawn(async move {
+            saver.save_until_last_call().await;
+            saver.save_once_more().await;
+        });
+        Saving { task, is_hopeless }
     }
 
-    async fn run(mut self, mut last_call: oneshot::Receiver<()>) {
-        let runtime = self.cell.lease.runtime().clone();
-        let term = self.cell.lease.term();
-        let interval = self.checkpointing.interval;
-        let retry_pause = interval.clamp(term.window(), term.0);
+    async fn save_until_last_call(&mut self) {
+        let cell = self.cell.clone();
+        let checkpointing = self.checkpointing.clone();
+        let Checkpointing { interval, traffic, .. } = &*checkpointing;
+        let runtime = cell.lease.runtime();
+        let term = cell.lease.term();
+        let retry_pause = (*interval).clamp(term.window(), term.0);
 
         let mut due = Instant::ZERO;
-        while self.wait_for_change(due, &mut last_call).await {
+        loop {
+            cell.needs_save(Need::Routine).await;
+            let len = self.len;
+            let pressed = async { Err(cell.needs_save(Need::Commit).await) };
+            let routine = async {
+                runtime.sleep_until(due).await;
+                Ok(traffic.turn(Call::RoutineSave, len).await)
+            };
+            let turn = match or(pressed, routine).await {
+                Ok(turn) => turn,
+                Err(Need::LastCall) => return,
+                Err(_) => traffic.turn(Call::UrgentSave, len).await,
+            };
+
             let began = runtime.now().mono;
-            let is_saved = self.save().await;
-            due = if is_saved { began + interval } else { runtime.now().mono + retry_pause };
-        }
-
-        let deadline = runtime.now().mono + term.ending_max();
-        while !self.save().await && runtime.now().mono < deadline {
-            runtime.sleep(term.window()).await;
+            let is_saved = self.save(turn).await;
+            due = if is_saved { began + *interval } else { runtime.now().mono + retry_pause };
         }
     }
 
-    /// Waits until the state is unsaved and `due` has come. Returns `false` at the last call.
-    async fn wait_for_change(&self, due: Instant, last_call: &mut oneshot::Receiver<()>) -> bool {
-        let called = async {
-            _ = last_call.await;
-            false
-        };
-        let changed = async {
-            self.cell.unsaved().await;
-            self.cell.lease.runtime().sleep_until(due).await;
-            true
-        };
-        or(called, changed).await
-    }
-
-    /// Saves the state if it has changed. Returns `false` if that fails.
-    async fn save(&mut self) -> bool {
+    /// Tries until the state is saved. A leaving node gives up when that has become hopeless.
+    async fn save_once_more(&mut self) {
         let cell = self.cell.clone();
-        let saved = attempt::once(&cell.lease, Step::SaveCheckpoint, self.try_save()).await;
-        if saved.is_none() {
-            cell.mark_unsaved();
+        let checkpointing = self.checkpointing.clone();
+        let traffic = &checkpointing.traffic;
+        let runtime = cell.lease.runtime();
+        let term = cell.lease.term();
+
+        let called_at = runtime.now().mono;
+        while cell.unsaved_since().is_some() {
+            let turn = traffic.turn(Call::UrgentSave, self.len).await;
+            if self.save(turn).await {
+                return;
+            }
+
+            // While other slots are saved, the database is only overloaded.
+            let progress_at = traffic.saved_at().map_or(called_at, |at| at.max(called_at));
+            let is_hopeless = runtime.now().mono >= progress_at + term.ending_max();
+            self.is_hopeless.store(is_hopeless, Relaxed);
+            if is_hopeless && cell.lease.is_leaving() {
+                return;
+            }
+            runtime.sleep(if is_hopeless { term.0 / 2 } else { term.window() }).await;
         }
-        saved.is_some()
     }
 
-    async fn try_save(&mut self) -> Result<(), BoxError> {
-        let Some(state) = self.cell.take_unsaved()? else { return Ok(()) };
+    /// Saves the state if it has changed, and ends its commits. Returns `false` if that fails.
+    async fn save(&mut self, turn: Turn<'_>) -> bool {
+        let cell = self.cell.clone();
+        let lease = &cell.lease;
+        let saved = attempt::once(lease, Step::SaveCheckpoint, self.try_save(turn)).await;
 
-        // A closure that only reads marks the state as unsaved too.
+        let confirmation = match &saved {
+            Ok(Saved::Durably) if lease.is_held() => Ok(()),
+            // The next holder may have loaded before this save.
+            Ok(Saved::Durably) => Err("the lease has ended during the save".to_owned()),
+            Ok(Saved::Locally) => Err(SavedLocally.to_string()),
+            Err(error) => {
+                lease.set().shared.saves_failed.add(1);
+                Err(error.to_string())
+            }
+        };
+        let commits = cell.end_save(saved.is_ok(), &confirmation);
+        self.failure = saved.err().map(|error| error.to_string());
+
+        if commits > 0 {
+            // Callers that commit again at once get to share the next save, also those of other
+            // slots whose saves have ended together with this one.
+            yield_now().await;
+            yield_now().await;
+        }
+        self.failure.is_none()
+    }
+
+    async fn try_save(&mut self, turn: Turn<'_>) -> Result<Saved, BoxError> {
+        let Some(state) = self.cell.begin_save()? else { return Ok(Saved::Durably) };
+        let lease = &self.cell.lease;
+        let Checkpointing { checkpoints, traffic, .. } = &*self.checkpointing;
+        self.len = Some(state.len());
+        traffic.note_len(state.len());
+
+        // A closure can mark the state without changing it. The first save of a lease is never
+        // skipped, because a late save of an earlier lease can replace the loaded checkpoint.
         let mut hasher = DefaultHasher::new();
+        hasher.write_u64(lease.token());
         hasher.write(&state);
         let hash = hasher.finish();
         if self.saved_hash == Some(hash) {
-            return Ok(());
+            return Ok(Saved::Durably);
         }
 
         // A save that fails may still replace the one before it.
         self.saved_hash = None;
         self.number += 1;
-        self.checkpointing.checkpoints.save(&self.cell.lease, self.number, state).await?;
-        self.saved_hash = Some(hash);
-        Ok(())
+        let number = self.number;
+        let turn = turn.resized(state.len()).await;
+        let save = async {
+            match checkpoints.save(lease, number, state).await {
+                Ok(()) => Ok(Saved::Durably),
+                Err(error) if error.is::<SavedLocally>() => Ok(Saved::Locally),
+                Err(error) => Err(error),
+            }
+        };
+
+        let saved = turn.run(save).await?;
+        match saved {
+            Saved::Durably => self.saved_hash = Some(hash),
+            Saved::Locally => lease.warn(Trouble::SavedLocally, SavedLocally),
+        }
+        Ok(saved)
+    }
+}
+
+impl Drop for Saver {
+    fn drop(&mut self) {
+        if self.cell.unsaved_since().is_some() {
+            let why = self.failure.as_deref().unwrap_or("the save has not ended in time");
+            self.health.report_loss(&self.cell.lease, why);
+        }
     }
 }

@@ -10,162 +10,111 @@
 //! The rules are:
 //!
 //! 1. A save writes its parts at `Quorum`, and then its head. So a head never lacks a part.
-//! 2. A load takes the head with the highest token, after `catch_up`. So a late save of an earlier
-//!    lease never wins.
+//! 2. A load takes the head with the highest token that a quorum lists. So a late save of an
+//!    earlier lease never wins.
 //! 3. The saves of one lease replace one head, in order, because one replica writes them all. A new
 //!    head for each save would leave a tombstone each time, and the store keeps those for an hour.
 //! 4. A save deletes older ones only if its lease is still held after its head is written. Each
-//!    later lease then catches up with that head. Otherwise its replica could get the deletes
-//!    before the head, and find no checkpoint.
+//!    later lease then finds that head. Otherwise it could see the deletes before the head, and
+//!    find no checkpoint.
+//! 5. Before a save writes parts, it deletes those of its lease's failed saves. So a lease has the
+//!    parts of at most two saves.
+//! 6. A leaving node that reaches no quorum writes its last save to the local replica, but only as
+//!    a head without parts. A head could otherwise spread without them.
 
-use std::ops::Bound;
+mod folder;
 
-use chinwag::Bytes;
-use chinwag_store::limits::{BATCH_MAX, VALUE_LEN_MAX};
-use chinwag_store::{Consistency, Key, Keyspace, ReadError, Store};
+use chinwag::{Bytes, Node};
+use chinwag_store::{Store, WriteError};
 
-use super::checkpoints::{Checkpoints, LeaseInfo};
+use self::folder::Folder;
+use super::checkpoints::{Checkpoints, LeaseInfo, SavedLocally, Unreadable};
 use crate::error::BoxError;
-
-/// The keyspace of all checkpoints. Its name has the version of their format.
-const KEYSPACE: &str = "chinwag.checkpoints.1";
-
-/// The most bytes of a state in one value. At 100 kB/s, the least rate of a hand-over, a part
-/// reaches a replica in half of the store's default timeout.
-const PART_LEN: usize = 250_000;
-const _: () = assert!(PART_LEN + 12 <= VALUE_LEN_MAX);
+use crate::set::Set;
 
 /// Keeps checkpoints in the keyspace `chinwag.checkpoints.1`. Each holder needs a replica, and each
 /// save or load a majority of the store's voters.
+///
+/// A node whose store is unready leaves its slots to the nodes whose stores are ready, if there are
+/// any. A leaving node without a majority keeps its last checkpoints of up to 1 MB on its own
+/// replica. The slots of a name are not served while all its checkpoints have another count.
 impl Checkpoints for Store {
     async fn save(&self, lease: &LeaseInfo, number: u64, state: Bytes) -> Result<(), BoxError> {
         let folder = Folder::of(self, lease)?;
         let token = lease.token();
-        folder.write(token, number, state).await?;
+        write(&folder, lease, (token, number), state).await?;
 
         // The checkpoint is saved. If the older ones cannot be deleted now, the next save does it.
-        let Ok(entries) = folder.list().await else { return Ok(()) };
-        if !lease.is_held() {
+        let Ok(entries) = folder.list_locally().await else { return Ok(()) };
+        let has_higher = entries.iter().any(|entry| entry.token > token);
+        let older = Vec::from_iter(entries.iter().filter(|it| it.is_older_than(token, number)));
+        if (older.is_empty() && !has_higher) || !lease.is_held() {
             return Ok(()); // rule 4
         }
-        if entries.iter().any(|entry| entry.token > token) {
+        if has_higher {
             return Err("the slot has one with a higher token; were the clocks set back?".into());
         }
 
-        let older = entries.into_iter().filter(|entry| entry.is_older_than(token, number));
-        let keys = Vec::from_iter(older.map(|entry| entry.key));
-        for batch in keys.chunks(BATCH_MAX) {
-            _ = folder.keyspace.delete_many(batch, Consistency::Quorum).await;
-        }
+        _ = folder.delete(&older).await;
         Ok(())
     }
 
     async fn load(&self, lease: &LeaseInfo) -> Result<Option<Bytes>, BoxError> {
+        // The program's own `Checkpoints` may wrap the store, which then shows only here.
+        follow_readiness(lease.set(), self);
+
         let folder = Folder::of(self, lease)?;
-        self.catch_up().await?;
-
-        let heads = folder.list().await?.into_iter().filter(|entry| entry.number.is_none());
-        match heads.map(|head| head.token).max() {
-            Some(token) => folder.read(token).await.map(Some),
-            None => Ok(None),
+        if let Some(state) = folder.read().await? {
+            return Ok(Some(state));
         }
+
+        let Some(other) = folder.other_count().await? else { return Ok(None) };
+        let count = lease.count();
+        let why = format!(
+            "the checkpoints of this name are for {other} slots, not {count}; restore the count, \
+             or give the new one a new name"
+        );
+        Err(Unreadable(why).into())
     }
 }
 
-/// The keys of one slot.
-struct Folder {
-    keyspace: Keyspace,
-    prefix: String,
+/// Writes a checkpoint at `Quorum`, or else locally if rule 6 allows that.
+async fn write(
+    folder: &Folder<'_>,
+    lease: &LeaseInfo,
+    version: (u64, u64),
+    state: Bytes,
+) -> Result<(), BoxError> {
+    let may_stay_local = || Folder::fits_head(&state) && !lease.is_held() && lease.is_leaving();
+
+    // Each attempt can take the store's whole timeout, and a leave has no time for many.
+    let is_in_vain = may_stay_local() && lease.set().state().has_saved_locally;
+    if !is_in_vain {
+        let Err(error) = folder.write(version, state.clone()).await else { return Ok(()) };
+        let lacks_quorum = matches!(
+            error.downcast_ref(),
+            Some(WriteError::Select(_) | WriteError::Replicas { .. })
+        );
+        if !lacks_quorum || !may_stay_local() {
+            return Err(error);
+        }
+    }
+
+    folder.write_locally(version, &state).await?;
+    lease.set().state().has_saved_locally = true;
+    Err(SavedLocally.into())
 }
 
-/// A head or a part in a [`Folder`].
-struct Entry {
-    key: Key,
-    token: u64,
-    /// The number of the save of a part, or `None` for a head.
-    number: Option<u64>,
-}
-
-impl Folder {
-    fn of(store: &Store, lease: &LeaseInfo) -> Result<Self, BoxError> {
-        let name = lease.name();
-        let prefix = format!("{}:{name}/{}/{}/", name.len(), lease.count(), lease.slot());
-        Ok(Self { keyspace: store.keyspace(KEYSPACE)?, prefix })
+/// Makes the node leave the slots of `set` to others while `store` is unready.
+pub(super) fn follow_readiness(set: &Set, store: &Store) {
+    let mut state = set.state();
+    if !state.is_kept || state.needs.store.is_some() {
+        return;
     }
 
-    fn head_key(&self, token: u64) -> String {
-        format!("{}{token}", self.prefix)
-    }
-
-    fn part_key(&self, token: u64, number: u64, index: u32) -> String {
-        format!("{}{token}/{number}/{index}", self.prefix)
-    }
-
-    async fn write(&self, token: u64, number: u64, mut state: Bytes) -> Result<(), BoxError> {
-        let mut parts = 0_u32;
-        while state.len() > PART_LEN {
-            let key = self.part_key(token, number, parts);
-            self.keyspace.put(key, state.split_to(PART_LEN), Consistency::Quorum).await?;
-            parts += 1;
-        }
-
-        let head = [&number.to_be_bytes()[..], &parts.to_be_bytes(), &state].concat();
-        self.keyspace.put(self.head_key(token), head, Consistency::Quorum).await?;
-        Ok(())
-    }
-
-    /// Returns the state that the lease with `token` has saved last.
-    async fn read(&self, token: u64) -> Result<Bytes, BoxError> {
-        let head = self.value(self.head_key(token)).await?;
-        let damaged = || format!("the head {} is too short", self.head_key(token));
-        let (number, rest) = head.split_first_chunk().ok_or_else(damaged)?;
-        let (parts, end) = rest.split_first_chunk().ok_or_else(damaged)?;
-
-        let mut state = Vec::new();
-        for index in 0..u32::from_be_bytes(*parts) {
-            let key = self.part_key(token, u64::from_be_bytes(*number), index);
-            state.extend_from_slice(&self.value(key).await?);
-        }
-        state.extend_from_slice(end);
-        Ok(state.into())
-    }
-
-    /// Reads a value from the local replica. A part is missing there if its head has arrived after
-    /// `catch_up`. The load is then repeated.
-    async fn value(&self, key: String) -> Result<Bytes, BoxError> {
-        let value = self.keyspace.get(&key, Consistency::None).await?;
-        value.ok_or_else(|| format!("the key {key} is missing").into())
-    }
-
-    /// Returns the heads and parts that the local replica has.
-    async fn list(&self) -> Result<Vec<Entry>, ReadError> {
-        let (mut start, end) = Key::prefix_range(&self.prefix);
-        let mut entries = Vec::new();
-        loop {
-            // A listing reads a whole page from the storage, even beyond the end of its range.
-            let page = self.keyspace.keys((start, end.clone()), 16).await?;
-            entries.extend(page.items.into_iter().filter_map(|key| self.parse(key)));
-
-            let Some(next) = page.next else { return Ok(entries) };
-            start = Bound::Excluded(next);
-        }
-    }
-
-    fn parse(&self, key: Key) -> Option<Entry> {
-        let text = str::from_utf8(key.as_bytes()).ok()?;
-        let mut fields = text.strip_prefix(&self.prefix)?.split('/').map(str::parse);
-        let token = fields.next()?.ok()?;
-        let number = fields.next().transpose().ok()?;
-        Some(Entry { key, token, number })
-    }
-}
-
-impl Entry {
-    /// Returns whether this belongs to a save before the save `number` of the lease with `token`.
-    fn is_older_than(&self, token: u64, number: u64) -> bool {
-        match self.number {
-            Some(own) => (self.token, own) < (token, number),
-            None => self.token < token,
-        }
-    }
+    // The condition forgives 5 s, also at the start, when the replica can load nothing.
+    let store = store.clone();
+    let is_ready = move |node: &Node| store.is_ready() && node.check_need("store").is_ok();
+    state.needs.store = Some(Box::new(is_ready));
+    set.task_waker.notify_one();
 }

@@ -134,11 +134,16 @@ impl Holder {
     /// Gives each ending lease for which `is_used` returns `true` at least a window from now.
     pub fn extend(&mut self, now: Instant, is_used: impl Fn(Ticket) -> bool) {
         for lease in self.slots.iter_mut().flat_map(|slot| &mut slot.leases) {
-            if is_used(lease.ticket)
-                && let Phase::Ending(at) = &mut lease.phase
-            {
-                *at = (*at).max(now + self.common.term.window());
+            if is_used(lease.ticket) {
+                lease.extend_ending(now + self.common.term.window());
             }
+        }
+    }
+
+    /// Keeps an ending lease from becoming overdue before `until`.
+    pub fn extend_until(&mut self, ticket: Ticket, until: Instant) {
+        if let Some(lease) = self.lease(ticket) {
+            lease.extend_ending(until);
         }
     }
 

@@ -121,6 +121,13 @@ impl Tenure {
         now.mono < self.until
     }
 
+    /// Keeps this lease, if it is ending, from becoming overdue before `until`.
+    pub(super) fn extend_ending(&mut self, until: Instant) {
+        if let Phase::Ending(at) = &mut self.phase {
+            *at = (*at).max(until);
+        }
+    }
+
     /// Returns whether the program has begun to hand the lease over.
     pub(super) fn is_passed(&self) -> bool {
         matches!(self.phase, Phase::Reserved | Phase::Unreserved)

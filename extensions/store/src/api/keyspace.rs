@@ -1,6 +1,7 @@
 //! [`Keyspace`]: reads and writes a named set of documents.
 
 mod grouping;
+mod locating;
 mod looking;
 mod reading;
 mod watching;
@@ -22,6 +23,7 @@ use crate::replica::error::{LimitError, ReadError, WriteError};
 use crate::sync::shared::Shared;
 
 pub(crate) use grouping::Groups;
+pub use locating::Located;
 pub use looking::Page;
 pub use watching::{Update, Watcher};
 pub use writing::Written;

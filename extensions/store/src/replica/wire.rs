@@ -185,6 +185,17 @@ pub(crate) struct Scanned {
     pub(crate) total: u64,
 }
 
+/// A request for the keys under a prefix that have a value, in key order (PROTOCOL.md §6.3.15).
+#[message(name = "list", reply = Vec<Named>, idempotent)]
+pub(crate) struct List {
+    pub(crate) keyspace: String,
+    pub(crate) prefix: Vec<u8>,
+    /// The last key of the previous page, or `None` for the first page.
+    pub(crate) after: Option<Vec<u8>>,
+    /// The most keys in the reply, which never has more than `BATCH_MAX`.
+    pub(crate) max: u64,
+}
+
 /// The first phase of a purge: a request to store these tombstones durably, and to confirm that
 /// they may be purged (PROTOCOL.md §6.5.3).
 #[message(name = "confirm", reply = Confirmed)]

@@ -15,8 +15,9 @@ use crate::model::range::Range;
 use crate::replica::members;
 use crate::replica::wire::{
     self, Agree, Agreed, ArchivedFreshnessClaim, AskReceipts, Compare, Compared, Confirm,
-    Confirmed, Doc, Fetch, Fetched, FreshnessClaim, Invalid, MergeKeepers, Motion, Purge, Read,
-    ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply, Scan, Scanned,
+    Confirmed, Doc, Fetch, Fetched, FreshnessClaim, Invalid, List, MergeKeepers, Motion, Named,
+    Purge, Read, ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply, Scan,
+    Scanned,
 };
 use crate::replica::writing::Sender;
 use crate::replica::{Failure, Replica};
@@ -44,7 +45,7 @@ impl Service for StoreService {
         methods.add::<Replicate>().add::<Read>();
         methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
         methods.add::<Confirm>().add::<Purge>().add::<Agree>().add::<MergeKeepers>();
-        methods.add::<AskReceipts>();
+        methods.add::<AskReceipts>().add::<List>();
     }
 }
 
@@ -158,6 +159,19 @@ impl Handler<Read> for StoreService {
         let answered = newer.get(got.len()).map_or(count(questions.len()), |(at, _)| *at);
         older.retain(|at| *at < answered);
         Ok(ReadReply { origin, answered, newer: Doc::all_of(&got), older })
+    }
+}
+
+impl Handler<List> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<List>) -> Result<Vec<Named>, Status> {
+        self.admit_question(cx)?;
+        let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
+        let after = asked.after.as_ref().map(|key| wire::key(key));
+        let after = self.replica.checked(after.transpose())?;
+        let max = usize::try_from(asked.max.to_native()).unwrap_or(BATCH_MAX).min(BATCH_MAX);
+
+        let versions = self.replica.documents.versions(keyspace, &asked.prefix, after, max);
+        Ok(Named::all_of(&versions.await.map_err(storage_failed)?))
     }
 }
 

@@ -131,7 +131,7 @@ impl Keyspace {
     ///
     /// The inner error means that too few replicas replied, or that the roster (the list of voting
     /// replicas) changed meanwhile. The outer error is a failure of the local storage.
-    async fn read_by(
+    pub(super) async fn read_by(
         &self,
         node: &Node,
         plan: &Plan,

@@ -34,6 +34,7 @@ pub(crate) mod paging;
 mod removing;
 mod shelf;
 pub(super) mod storing;
+mod versions;
 pub(crate) mod watchers;
 
 use std::collections::BTreeMap;

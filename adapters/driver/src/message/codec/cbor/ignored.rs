@@ -9,8 +9,10 @@
 mod item;
 mod suspects;
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use chinwag_core::id::{fnv1a, fnv1a_from};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -19,6 +21,7 @@ use self::item::{Item, Order};
 use self::suspects::Field;
 use super::exact::Style;
 use super::{decode, write};
+use crate::message::method::Body;
 
 /// The item `[{true: true}]`, which stands for a value that no known field accepts.
 const NONSENSE: &[u8] = b"\x81\xa1\xf5\xf5";
@@ -44,6 +47,13 @@ impl IgnoredFields {
             return None;
         }
         Self::find_in(Item(received), Item(&copy_of(value, received)?), reading::<T>)
+    }
+
+    /// Returns the fields of `received` that the body `B`, which is a [`Cbor`](super::Cbor), would
+    /// ignore. Returns `None` if there are none, or if `received` is no `B`.
+    pub fn find_for_body<B: Body>(received: &[u8]) -> Option<Self> {
+        let read: Reading = |bytes, order| Some(Item(&body_copy::<B>(bytes)?).digest_in(order));
+        Self::find_in(Item(received), Item(&body_copy::<B>(received)?), read)
     }
 
     fn find_in(received: Item<'_>, copy: Item<'_>, read: Reading) -> Option<Self> {
@@ -123,6 +133,12 @@ impl IgnoredFields {
 fn reading<T: Serialize + DeserializeOwned>(bytes: &[u8], order: Order<'_>) -> Option<u64> {
     let copy = copy_of(&decode::<T>(bytes).ok()?, bytes)?;
     Some(Item(&copy).digest_in(order))
+}
+
+/// Decodes `bytes` as the body `B`, and encodes that again.
+fn body_copy<B: Body>(bytes: &[u8]) -> Option<Bytes> {
+    let received = B::receive(Bytes::copy_from_slice(bytes)).ok()?;
+    (&received as &dyn Any).downcast_ref::<B>()?.encode().ok()
 }
 
 /// Encodes `value` in the same form of CBOR as `received`.

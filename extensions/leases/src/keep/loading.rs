@@ -1,0 +1,95 @@
+//! [`Loading`]: the argument of the program's function `load`.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use chinwag::extension::IgnoredFields;
+use chinwag::messages::{Described, Received};
+
+use super::checkpoints::LeaseInfo;
+use super::state::cbor_in;
+use crate::error::InheritError;
+use crate::service::Cargo;
+
+/// The state that a call of `load` may inherit.
+pub(super) enum Offer {
+    Nothing,
+    /// A state that the program's own type cannot read.
+    Unreadable(Cargo),
+    /// A state that the program's own type reads, but without some of its fields.
+    PartlyRead(Cargo),
+}
+
+/// The argument of the function `load` of [`Slots::keep`](crate::Slots::keep): a slot that needs a
+/// state.
+pub struct Loading {
+    pub(super) lease: LeaseInfo,
+    pub(super) offer: Offer,
+    pub(super) is_taken: Arc<AtomicBool>,
+}
+
+impl Loading {
+    /// Returns the number of the slot.
+    pub fn slot(&self) -> u32 {
+        self.lease.slot()
+    }
+
+    /// Returns the [fencing token](crate::Lease::token) of the slot's lease.
+    pub fn token(&self) -> u64 {
+        self.lease.token()
+    }
+
+    /// Returns the slot's state, if it was handed over or saved as another type than the one that
+    /// this program keeps. If the other program uses `keep` with the type `Old`, ask for
+    /// `Cbor<Old>`. If it calls [`Lease::hand_over`](crate::Lease::hand_over), ask for its message:
+    ///
+    /// ```
+    /// # use chinwag::message;
+    /// # use chinwag_leases::{BoxError, Loading};
+    /// #[message]
+    /// struct OldShard { count: u64 }
+    ///
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// struct Shard { count: u64 }
+    ///
+    /// async fn load(slot: Loading) -> Result<Shard, BoxError> {
+    ///     let Some(old) = slot.inherit::<OldShard>()? else { return Ok(Shard::default()) };
+    ///     Ok(Shard { count: old.count.to_native() })
+    /// }
+    /// ```
+    ///
+    /// A state that this program cannot read is never dropped. Until `load` inherits it, its slot
+    /// is not served, and the node is unready. The state moves on unchanged with its slot.
+    ///
+    /// `load` is also called for a state that this program can read, but with a field that it would
+    /// ignore, as when one field has replaced another. This method then returns the state only as a
+    /// type that ignores none of its fields, and otherwise `None`. If `load` fails or does not
+    /// inherit such a state, the slot takes it without those fields, and a warning is logged.
+    ///
+    /// # Errors
+    /// [`InheritError`] if this program cannot read the state, and it is no valid `B` either.
+    /// Another type can then be tried.
+    pub fn inherit<B: Described>(&self) -> Result<Option<Received<B>>, InheritError> {
+        let state = match &self.offer {
+            Offer::Nothing => None,
+            Offer::Unreadable(cargo) => cargo.decode::<B>()?,
+            Offer::PartlyRead(cargo) => decode_whole::<B>(cargo),
+        };
+        self.is_taken.fetch_or(state.is_some(), Relaxed);
+        Ok(state)
+    }
+}
+
+/// Returns the state in `cargo` as a `B`, unless it is none or would lose a field.
+fn decode_whole<B: Described>(cargo: &Cargo) -> Option<Received<B>> {
+    let state = cargo.decode::<B>().ok()??;
+    IgnoredFields::find_for_body::<B>(cbor_in(cargo)?).is_none().then_some(state)
+}
+
+impl fmt::Debug for Loading {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Loading").field(&self.lease).finish()
+    }
+}

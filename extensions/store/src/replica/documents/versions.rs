@@ -1,0 +1,29 @@
+//! Lists the versions of the documents under a prefix, from the index.
+
+use std::ops::Bound;
+
+use super::Documents;
+use crate::model::document::Version;
+use crate::model::key::Key;
+use crate::storage::any::StorageError;
+
+impl Documents {
+    /// Returns the first `max` keys after `after` that begin with `prefix` and have a value, each
+    /// with its version.
+    pub(crate) async fn versions(
+        &self,
+        keyspace: &str,
+        prefix: &[u8],
+        after: Option<Key>,
+        max: usize,
+    ) -> Result<Vec<(Key, Version)>, StorageError> {
+        self.rebuild_if_doubtful(keyspace).await?;
+
+        let (first, end) = Key::prefix_range(prefix);
+        let range = (after.map_or(first, Bound::Excluded), end);
+        Ok(self.index(keyspace, |index| {
+            let keys = index.within(&range).take(max);
+            keys.filter_map(|key| Some((key.clone(), index.document(key)?))).collect()
+        }))
+    }
+}
