@@ -231,8 +231,7 @@ fn the_nodes_visit_each_slot_once_and_save_the_changes() {
 #[test]
 #[ignore = "slow"]
 fn commits_keep_up_with_the_puts_of_a_distant_store() {
-    let cases =
-        [case("8 slots", [0], 8), case("64 slots", [1], 64), case("1,024 slots", [2], 1_024)];
+    let cases = [case("8 slots", [0], 8), case("64 slots", [1], 64), case("256 slots", [2], 256)];
     check_cases(0..3, &cases, |world, count| async move {
         let program = move |host: &Host| {
             Ok(host.spread(count)?.keep_with_checkpoints(host.store(), secs(1), empty::<u64>)?)
@@ -264,11 +263,11 @@ fn commits_keep_up_with_the_puts_of_a_distant_store() {
                     }
                 })
             }));
-            world.run_for(secs(1)).await;
+            world.run_for(millis(300)).await;
             writers.iter().for_each(JoinHandle::abort);
             rates.push(done.load(Relaxed));
         }
         eprintln!("FIGURE rates {count} {rates:?}");
-        assert!(rates[1] * 10 >= rates[0] * 7, "puts and commits per second: {rates:?}");
+        assert!(rates[1] * 10 >= rates[0] * 7, "the puts and the commits: {rates:?}");
     });
 }

@@ -188,8 +188,7 @@ async fn run<T: Clone + Send + Sync + 'static>(
 ) -> Result<(), BoxError> {
     let builder = Node::builder(u64::from(process.host()) + 1, "0.0.0.0:7000".parse()?);
     let seeds = (0..hosts).map(|host| format!("node{host}:7000"));
-    let node = builder.cluster("slots").secret(chinwag::Secret::from_bytes([7; 32]));
-    let node = node.seeds(seeds).start().await?;
+    let node = builder.cluster("slots").seeds(seeds).start().await?;
 
     let set_up = async {
         let extension = match replicas {

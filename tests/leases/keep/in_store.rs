@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use chinwag::Consistency;
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::{Code, Consistency, Status};
 use chinwag_leases::{BoxError, Loading};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Key, Keyspace};
@@ -127,11 +128,24 @@ fn a_late_checkpoint_of_a_paused_holder_does_not_win() {
     });
 }
 
+/// Refuses the store's method `list`, as a node of the release 0.2 does.
+struct WithoutList;
+
+impl Interceptor for WithoutList {
+    fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
+        if call.method() == "list" { Err(Status::new(Code::UnknownMethod, "")) } else { Ok(()) }
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_new_holder_catches_up_with_a_checkpoint_that_it_has_missed() {
-    check(0..1, |world| async move {
+    let cases = [case("one release", [0], false), case("beside an older replica", [1], true)];
+    check_cases(0..2, &cases, |world, has_older| async move {
         let rig = start(&world, 3, secs(1)).await;
+        if has_older {
+            world.node(1).expect("it runs").add_interceptor(Role::Inbound, WithoutList);
+        }
         world.now_goes_wrong().partition([2], [0]);
         world.run_for(millis(100)).await;
         assert_eq!(rig.count_at(1, 1).await, KEYS);

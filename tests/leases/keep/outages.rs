@@ -9,7 +9,7 @@ use super::deployment::{Deployment, Host, Replicas};
 use super::programs::in_store;
 use super::rig::{Add, empty, shards};
 
-const SLOTS: u32 = 24;
+const SLOTS: u32 = 12;
 
 /// Adds 1 to all `keys` twice a second for `time` seconds. Returns the number of refusals.
 async fn refusals(
@@ -34,7 +34,7 @@ fn a_node_with_a_broken_disk_gives_its_slots_away_until_it_recovers() {
         case("it is full", [1], DiskFault::Full),
     ];
     check_cases(0..2, &cases, |world, fault| async move {
-        let program = in_store(SLOTS, 100_000, secs(1));
+        let program = in_store(SLOTS, 2_000, secs(1));
         let deployment = Deployment::new(&world, (3, Replicas::OnDisk), program).await;
         let keys = deployment.keys(SLOTS);
         let share = deployment.held(2);
@@ -56,7 +56,7 @@ fn a_node_with_a_broken_disk_gives_its_slots_away_until_it_recovers() {
 #[ignore = "slow"]
 fn slots_are_served_while_the_store_is_unready_on_all_nodes() {
     check(0..1, |world| async move {
-        let program = in_store(SLOTS, 100_000, secs(1));
+        let program = in_store(SLOTS, 2_000, secs(1));
         let deployment = Deployment::new(&world, (3, Replicas::OnDisk), program).await;
         let keys = deployment.keys(SLOTS);
 

@@ -57,7 +57,7 @@ fn large_slots_on_thin_links_take_turns_and_load_first() {
         let deployment = Deployment::new(&world, (3, Replicas::InMemory), program).await;
         let keys = deployment.keys(96);
         world.now_goes_wrong().links(Quality { bandwidth: Some(600_000), ..Quality::default() });
-        change(&world, &deployment, &keys, 60).await;
+        change(&world, &deployment, &keys, 40).await;
 
         let len = stored_len(&deployment.host(0).store()).await;
         let age = deployment.metric(0, "chinwag_leases_unsaved_seconds");

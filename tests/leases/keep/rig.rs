@@ -105,7 +105,7 @@ impl Rig {
                 if size.has_store {
                     let extension = StoreExtension::new(RedbStorage::open_simulated(&disk, "s")?);
                     let extension = extension.replicas_at_least(size.hosts as usize);
-                    // Only `catch_up` may repair a replica that has missed a checkpoint.
+                    // Only a load may repair a replica that has missed a checkpoint.
                     let extension = extension.exchange_interval(secs(3_600));
                     store = Some(node.add_extension(extension).await?);
                 }

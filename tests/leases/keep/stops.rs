@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_leases::{BoxError, Kept, Loading};
+use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::log::Log;
@@ -146,7 +147,7 @@ fn a_node_that_withdraws_keeps_its_states_while_the_database_is_down() {
 
 #[test]
 #[ignore = "slow"]
-fn thousands_of_small_slots_far_apart_stop_quickly() {
+fn thousands_of_small_slots_far_apart_stop_and_start_quickly() {
     check(0..1, |world| async move {
         let program = in_store(4_096, 0, HOUR);
         let deployment = Deployment::new(&world, (3, Replicas::InMemory), program).await;
@@ -158,7 +159,27 @@ fn thousands_of_small_slots_far_apart_stop_quickly() {
         assert_eq!(deployment.stop(&ALL, secs(0)).await, NO_ERRORS);
         let took = world.now() - began;
         eprintln!("FIGURE stop {took:?}");
-        assert!(took < secs(3), "the stop of {} slots takes {took:?}", keys.len());
+        assert!(took < secs(1), "the stop takes {took:?}");
+
+        deployment.start(&ALL).await;
+        let took = deployment.until_served(&keys).await;
+        eprintln!("FIGURE start {took:?}");
+        assert!(took < secs(9), "the start takes {took:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_leave_fails_if_the_link_is_too_slow_for_a_state_without_checkpoints() {
+    check(0..1, |world| async move {
+        let program =
+            |host: &Host| Ok(shards(host.spread(1)?.keep(async |_| Ok(shard_of(3_000_000)))?));
+        let deployment = Deployment::new(&world, (3, Replicas::None), program).await;
+        let holder = ALL.into_iter().find(|host| deployment.held(*host) > 0).expect("one holds");
+
+        world.now_goes_wrong().links(Quality { bandwidth: Some(50_000), ..Quality::default() });
+        let errors = deployment.stop(&[holder], secs(0)).await;
+        assert!(errors.len() == 1 && errors[0].contains("are lost"), "{errors:?}");
     });
 }
 

@@ -91,7 +91,7 @@ impl<'a> Departure<'a> {
             };
 
             let Fallback::Save(saving) = &mut self.fallback else { return end };
-            if !matches!(end, Err(HandOverError::NoSuccessor)) {
+            if !matches!(end, Err(HandOverError::NoSuccessor)) || self.passing.has_waiting_heir() {
                 return end;
             }
 

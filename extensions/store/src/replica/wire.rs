@@ -186,7 +186,7 @@ pub(crate) struct Scanned {
 }
 
 /// A request for the keys under a prefix that have a value, in key order (PROTOCOL.md §6.3.15).
-#[message(name = "list", reply = Vec<Named>, idempotent)]
+#[message(name = "list", reply = ListReply, idempotent)]
 pub(crate) struct List {
     pub(crate) keyspace: String,
     pub(crate) prefix: Vec<u8>,
@@ -194,6 +194,13 @@ pub(crate) struct List {
     pub(crate) after: Option<Vec<u8>>,
     /// The most keys in the reply, which never has more than `BATCH_MAX`.
     pub(crate) max: u64,
+}
+
+#[message]
+pub(crate) struct ListReply {
+    pub(crate) keys: Vec<Named>,
+    /// Whether the sender's storage has failed or hangs, so that it may be unable to read them.
+    pub(crate) is_sick: bool,
 }
 
 /// The first phase of a purge: a request to store these tombstones durably, and to confirm that

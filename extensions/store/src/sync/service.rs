@@ -15,9 +15,9 @@ use crate::model::range::Range;
 use crate::replica::members;
 use crate::replica::wire::{
     self, Agree, Agreed, ArchivedFreshnessClaim, AskReceipts, Compare, Compared, Confirm,
-    Confirmed, Doc, Fetch, Fetched, FreshnessClaim, Invalid, List, MergeKeepers, Motion, Named,
-    Purge, Read, ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply, Scan,
-    Scanned,
+    Confirmed, Doc, Fetch, Fetched, FreshnessClaim, Invalid, List, ListReply, MergeKeepers, Motion,
+    Named, Purge, Read, ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply,
+    Scan, Scanned,
 };
 use crate::replica::writing::Sender;
 use crate::replica::{Failure, Replica};
@@ -163,7 +163,7 @@ impl Handler<Read> for StoreService {
 }
 
 impl Handler<List> for StoreService {
-    async fn handle(&self, cx: &Context, asked: View<List>) -> Result<Vec<Named>, Status> {
+    async fn handle(&self, cx: &Context, asked: View<List>) -> Result<ListReply, Status> {
         self.admit_question(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let after = asked.after.as_ref().map(|key| wire::key(key));
@@ -171,7 +171,8 @@ impl Handler<List> for StoreService {
         let max = usize::try_from(asked.max.to_native()).unwrap_or(BATCH_MAX).min(BATCH_MAX);
 
         let versions = self.replica.documents.versions(keyspace, &asked.prefix, after, max);
-        Ok(Named::all_of(&versions.await.map_err(storage_failed)?))
+        let keys = Named::all_of(&versions.await.map_err(storage_failed)?);
+        Ok(ListReply { keys, is_sick: self.replica.disk.failure().is_some() })
     }
 }
 

@@ -120,35 +120,31 @@ impl<'a> Folder<'a> {
     /// Returns the state of the head with the highest token, if the slot has a head (rule 2).
     pub(super) async fn read(&self) -> Result<Option<Bytes>, BoxError> {
         let found = self.locate(&self.prefix, usize::MAX).await?;
-        let heads = found.iter().filter_map(|located| {
-            let entry = self.parse(located.key.clone())?;
-            entry.number.is_none().then_some((entry.token, located))
-        });
-        let Some((token, located)) = heads.max_by_key(|(token, _)| *token) else { return Ok(None) };
+        let entries = found.iter().filter_map(|located| self.parse(located.key.clone()));
+        let heads = entries.filter(|entry| entry.number.is_none());
+        let Some(token) = heads.map(|head| head.token).max() else { return Ok(None) };
 
         let key = self.head_key(token);
-        let head = self.keyspace.get_located(located).await?.ok_or_else(|| missing(&key))?;
+        let head = self.value(&found, &key).await?;
         let damaged = || Unreadable(format!("the head {key} is too short"));
         let Head { number, parts, end } = Head::decode(&head).ok_or_else(damaged)?;
 
         let mut state = Vec::new();
         for index in 0..parts {
-            state.extend_from_slice(&self.part(self.part_key(token, number, index)).await?);
+            let key = self.part_key(token, number, index);
+            state.extend_from_slice(&self.value(&found, &key).await?);
         }
         state.extend_from_slice(end);
         Ok(Some(state.into()))
     }
 
-    /// Reads a part. It is missing if a late save has replaced its head, and the load is then
-    /// repeated.
-    async fn part(&self, key: String) -> Result<Bytes, BoxError> {
-        // A part never changes, so a local copy is up to date.
-        for level in [Consistency::None, Consistency::Quorum] {
-            if let Some(part) = self.keyspace.get(&key, level).await? {
-                return Ok(part);
-            }
-        }
-        Err(missing(&key))
+    /// Reads `key`, which should be among the sorted keys `found`. A part is missing if a late save
+    /// has replaced its head since the listing. The load is then repeated.
+    async fn value(&self, found: &[Located], key: &str) -> Result<Bytes, BoxError> {
+        let missing = || format!("the key {key} is missing");
+        let place = found.binary_search_by_key(&key.as_bytes(), |located| located.key.as_bytes());
+        let located = &found[place.map_err(|_| missing())?];
+        Ok(self.keyspace.get_located(located).await?.ok_or_else(missing)?)
     }
 
     /// Returns the count of some checkpoints of the slot's name, if none has the slot's own count.
@@ -224,8 +220,4 @@ impl<'a> Head<'a> {
         let (parts, end) = rest.split_first_chunk()?;
         Some(Self { number: u64::from_be_bytes(*number), parts: u32::from_be_bytes(*parts), end })
     }
-}
-
-fn missing(key: &str) -> BoxError {
-    format!("the key {key} is missing").into()
 }

@@ -17,7 +17,7 @@ use super::Keyspace;
 use crate::api::store::Store;
 use crate::model::document::Version;
 use crate::model::key::Key;
-use crate::model::limits::BATCH_MAX;
+use crate::model::limits::{BATCH_MAX, EXCHANGE_TIMEOUTS_MAX};
 use crate::replica::error::{ReadError, TooFew};
 use crate::replica::wire::{self, List};
 use crate::roster::badge::Badge;
@@ -29,8 +29,14 @@ use crate::sync::selection::{Access, Plan};
 /// be the only replica with a write that has missed its level.
 const STRAGGLER_WAIT: Duration = Duration::from_millis(500);
 
-/// The keys that one replica lists, each with the version of its value.
-type Listed = Vec<(Key, Version)>;
+/// The keys that one replica lists.
+struct Listed {
+    replica: NodeId,
+    /// The keys, each with the version of its value.
+    keys: Vec<(Key, Version)>,
+    /// Whether the replica may be unable to read the values.
+    is_sick: bool,
+}
 
 /// A key that has a value on some replicas.
 #[doc(hidden)]
@@ -71,8 +77,8 @@ impl Store {
                 }
                 lists => lists?,
             };
-            let own = replica.documents.versions(&keyspace.name, prefix, None, max).await?;
-            lists.push((replica.me, own));
+            let keys = replica.documents.versions(&keyspace.name, prefix, None, max).await?;
+            lists.push(Listed { replica: replica.me, keys, is_sick: false });
 
             self.check_voter(dropped)?;
             Ok(newest(lists).take(max).collect())
@@ -101,11 +107,12 @@ impl Keyspace {
 
             let node = replica.node_for_user().await?;
             let timeout = self.shared.config.timeout;
-            let until = node.now().mono + timeout;
-            let mut plan = self.plan_quorum_read(&node, until).await?;
+            let mut plan = self.plan_quorum_read(&node, node.now().mono + timeout).await?;
             let order = located.replicas.iter().map(|id| (*id, 0)).collect();
             plan.quota = Quota { needs: vec![1], order };
 
+            // The value shares the link with exchanges. A read that gave up would waste its bytes.
+            let until = node.now().mono + timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
             let keys = std::slice::from_ref(&located.key);
             let read = self.read_by(&node, &plan, keys, until, timeout).await?;
             let document = read.map_err(ReadError::Replicas)?.pop().flatten();
@@ -119,11 +126,7 @@ impl Keyspace {
     }
 
     /// Returns the lists of other voters, which are a quorum together with the local replica.
-    async fn list_on_quorum(
-        &self,
-        prefix: &[u8],
-        max: usize,
-    ) -> Result<Vec<(NodeId, Listed)>, ReadError> {
+    async fn list_on_quorum(&self, prefix: &[u8], max: usize) -> Result<Vec<Listed>, ReadError> {
         let replica = &self.shared.replica;
         let node = replica.node_for_user().await?;
         let until = node.now().mono + self.shared.config.timeout;
@@ -148,7 +151,7 @@ impl Keyspace {
         plan: &Plan,
         (prefix, max): (&[u8], usize),
         until: Instant,
-    ) -> Result<Vec<(NodeId, Listed)>, TooFew> {
+    ) -> Result<Vec<Listed>, TooFew> {
         let ask = |peer| async move {
             (peer, self.list_on(node, plan, peer, (prefix, max), until).await)
         };
@@ -163,7 +166,7 @@ impl Keyspace {
         {
             awaited.retain(|id| *id != peer);
             match list {
-                Ok(list) => lists.push((peer, list)),
+                Ok(list) => lists.push(list),
                 Err(status) => failures.push((peer, status)),
             }
 
@@ -178,6 +181,11 @@ impl Keyspace {
         if lists.len() < needed || plan.is_void(&self.shared.replica) {
             // Both numbers include the local replica.
             return Err(TooFew { answered: lists.len() + 1, needed: needed + 1, failures });
+        }
+
+        // A write that only a sick replica has must not keep the older value from being read.
+        if lists.iter().filter(|list| !list.is_sick).count() >= needed {
+            lists.retain(|list| !list.is_sick);
         }
         Ok(lists)
     }
@@ -194,13 +202,13 @@ impl Keyspace {
         let replica = &self.shared.replica;
         let client = peers::client(node, peer, until);
 
-        let mut listed = Listed::new();
+        let mut keys = Vec::<(Key, Version)>::new();
         loop {
-            let page_max = BATCH_MAX.min(max - listed.len());
+            let page_max = BATCH_MAX.min(max - keys.len());
             let question = List {
                 keyspace: self.name.to_string(),
                 prefix: prefix.to_vec(),
-                after: listed.last().map(|(key, _)| key.as_bytes().to_vec()),
+                after: keys.last().map(|(key, _)| key.as_bytes().to_vec()),
                 max: page_max as u64,
             };
             let ask = || client.request::<List>(&question).send();
@@ -208,12 +216,12 @@ impl Keyspace {
 
             let badge = replica.checked(Badge::of(&reply.headers))?;
             plan.check(replica, (peer, badge), until).await?;
-            let page = replica.checked(wire::entries(&reply.body, &replica.bounds()?))?;
+            let page = replica.checked(wire::entries(&reply.body.keys, &replica.bounds()?))?;
 
             let is_last = page.len() < page_max;
-            listed.extend(page);
-            if is_last || listed.len() >= max {
-                return Ok(listed);
+            keys.extend(page);
+            if is_last || keys.len() >= max {
+                return Ok(Listed { replica: peer, keys, is_sick: reply.body.is_sick });
             }
         }
     }
@@ -229,10 +237,10 @@ fn has_older_release(few: &TooFew) -> bool {
 }
 
 /// Returns each key of the replicas' `lists` once, in ascending order.
-fn newest(lists: Vec<(NodeId, Listed)>) -> impl Iterator<Item = Located> {
+fn newest(lists: Vec<Listed>) -> impl Iterator<Item = Located> {
     let mut found = BTreeMap::new();
-    for (replica, list) in lists {
-        for (key, version) in list {
+    for Listed { replica, keys, .. } in lists {
+        for (key, version) in keys {
             let new = Located { key: key.clone(), version, replicas: Vec::new() };
             let located = found.entry(key).or_insert(new);
             if version > located.version {
