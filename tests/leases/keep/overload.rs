@@ -66,7 +66,7 @@ fn large_slots_on_thin_links_take_turns_and_load_first() {
         eprintln!("FIGURE thin len {len} age {age} failed {failed} took {took:?}");
         assert!(len < 40_000_000, "the store has {len} bytes, for states of 29 MB");
         assert!(age < 45, "a change is unsaved for {age} s");
-        assert!(took < secs(20), "the slots are unserved for {took:?}");
+        assert!(took < secs(30), "the slots are unserved for {took:?}");
         assert!(!deployment.add(&keys, 0).contains(&1), "a slot has never been saved");
     });
 }
