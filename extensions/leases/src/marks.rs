@@ -2,8 +2,8 @@
 //!
 //! The entry has one *mark* of eight characters per name, and a second one per election. A colon
 //! and the hash of the node's settings follow, unless its metadata is full. Marks depend on that
-//! hash, so a reader needs it while the list of voters is changed. A node that competes although its
-//! store is unready adds one more mark, for all names.
+//! hash, so a reader needs it while the list of voters is changed. A node that competes although
+//! its store is unready adds one more mark, for all names.
 
 use std::collections::{BTreeMap, BTreeSet};
 

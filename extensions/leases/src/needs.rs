@@ -39,9 +39,14 @@ impl Needs {
         self.lacking.is_none()
     }
 
-    pub(crate) fn check(&mut self, node: &Node) -> Option<Change> {
+    /// Updates `lacks_store`. Returns whether the store has just become unready.
+    pub(crate) fn check_store(&mut self, node: &Node) -> bool {
+        let was_lacking = self.lacks_store;
         self.lacks_store = self.store.as_ref().is_some_and(|is_ready| !is_ready(node));
+        self.lacks_store && !was_lacking
+    }
 
+    pub(crate) fn check(&mut self, node: &Node) -> Option<Change> {
         let was_lacking = self.lacking.take().is_some();
         let result = self.conditions.iter().try_for_each(|name| {
             node.check_need(name).inspect_err(|_| self.lacking = Some(name.clone()))

@@ -48,7 +48,6 @@ struct Effects {
     /// The slots that this node holds and another one should, each with that node.
     misplaced: Vec<(u32, NodeId)>,
     has_new_role: bool,
-    begins_to_give_way: bool,
     has_stalled: bool,
     has_unused_lease: bool,
 }
@@ -163,6 +162,11 @@ impl Task {
     fn check_needs(&self) {
         let Some(node) = self.set.shared.node.upgrade() else { return };
         let mut state = self.set.state();
+        let name = &self.set.name;
+        if state.needs.check_store(&node) && state.has_held {
+            info!(target: LOG, name, "the slots go to other nodes, if their stores are ready");
+        }
+
         let Some(change) = state.needs.check(&node) else { return };
         if state.placement.is_none() {
             return;
@@ -171,7 +175,6 @@ impl Task {
         self.set.rank(&mut state);
         drop(state);
 
-        let name = &self.set.name;
         match change {
             Change::Met => info!(target: LOG, name, "this node competes for its slots again"),
             Change::Starting(reason) => {
@@ -225,10 +228,7 @@ impl Task {
             is_election && holder.held(now, 0).is_some_and(|ticket| !holder.is_ending(now, ticket));
 
         let role = state.role();
-        let gives_way =
-            |role: Option<Role>| role.is_some_and(|it| it.lacks_store && !it.is_candidate);
         effects.has_new_role = role != self.role;
-        effects.begins_to_give_way = gives_way(role) && !gives_way(self.role) && state.has_held;
         self.role = role;
         if effects.has_new_role {
             self.set.rank(state);
@@ -383,9 +383,6 @@ impl Task {
         if effects.has_stalled {
             let why = self.describe_replies();
             warn!(target: LOG, %local, name, "this node reaches no majority of the voters: {why}");
-        }
-        if effects.begins_to_give_way {
-            info!(target: LOG, %local, name, "this node takes no slots while its store is unready");
         }
         if effects.has_unused_lease {
             warn!(target: LOG, %local, name, "a lease has waited a whole term for `Slots::next`");

@@ -267,7 +267,6 @@ fn commits_keep_up_with_the_puts_of_a_distant_store() {
             writers.iter().for_each(JoinHandle::abort);
             rates.push(done.load(Relaxed));
         }
-        eprintln!("FIGURE rates {count} {rates:?}");
         assert!(rates[1] * 10 >= rates[0] * 7, "the puts and the commits: {rates:?}");
     });
 }

@@ -40,14 +40,16 @@ impl Host {
 
 type Program<T> = Arc<dyn Fn(&Host) -> Result<T, BoxError> + Send + Sync>;
 
+/// The result of each host's latest `run`.
+type Exits = BTreeMap<u32, Result<(), String>>;
+
 /// Hosts that run a program which returns a `T`. The first three are the voters.
 pub(super) struct Deployment<T> {
     world: World,
     hosts: u32,
     handles: Handles<(Host, T)>,
     program: Arc<Mutex<Program<T>>>,
-    /// The result of each host's latest `run`.
-    exits: Arc<Mutex<BTreeMap<u32, Result<(), String>>>>,
+    exits: Arc<Mutex<Exits>>,
 }
 
 impl<T: Clone + Send + Sync + 'static> Deployment<T> {

@@ -95,7 +95,6 @@ fn a_node_that_restarts_empty_takes_no_slot_while_it_copies() {
         deployment.start(&[2]).await;
 
         let took = deployment.until_served(&keys).await;
-        eprintln!("FIGURE empty {took:?}");
         assert!(took < secs(7), "the slots are unserved for {took:?}");
         world.run_for(secs(15)).await;
         assert!(!deployment.host(2).store().is_ready());

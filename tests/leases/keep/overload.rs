@@ -63,7 +63,6 @@ fn large_slots_on_thin_links_take_turns_and_load_first() {
         let age = deployment.metric(0, "chinwag_leases_unsaved_seconds");
         let failed = deployment.metric(0, "chinwag_leases_saves_failed_total");
         let took = fail_over(&world, &deployment, &keys).await;
-        eprintln!("FIGURE thin len {len} age {age} failed {failed} took {took:?}");
         assert!(len < 40_000_000, "the store has {len} bytes, for states of 29 MB");
         assert!(age < 45, "a change is unsaved for {age} s");
         assert!(took < secs(30), "the slots are unserved for {took:?}");
@@ -85,7 +84,6 @@ fn failed_saves_leave_a_bounded_amount_in_the_store() {
         change(&world, &deployment, &keys, 120).await;
         for host in 0..3 {
             let len = stored_len(&deployment.host(host).store()).await;
-            eprintln!("FIGURE garbage {len}");
             assert!(len < 3 * 1_300_000, "host {host} has {len} bytes, for states of 1.8 MB");
         }
     });
@@ -108,7 +106,6 @@ fn slots_that_share_four_connections_load_soon_after_a_kill() {
         let failed = deployment.metric(0, "chinwag_leases_saves_failed_total");
         let age = deployment.metric(0, "chinwag_leases_unsaved_seconds");
         let took = fail_over(&world, &deployment, &keys).await;
-        eprintln!("FIGURE pool saved {saved} age {age} failed {failed} took {took:?}");
         assert_eq!((saved, failed), (300, 0));
         assert!(took < secs(8), "the slots are unserved for {took:?}");
     });
@@ -173,7 +170,6 @@ fn a_load_does_not_wait_for_other_keyspaces() {
         change(&world, &deployment, &keys, 3).await;
 
         let took = fail_over(&world, &deployment, &keys).await;
-        eprintln!("FIGURE busy {took:?}");
         assert!(took < secs(7), "the slots are unserved for {took:?}");
     });
 }

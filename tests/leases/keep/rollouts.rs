@@ -29,6 +29,11 @@ struct Renamed {
     sums: Counts,
 }
 
+async fn rename(slot: Loading) -> Result<Renamed, BoxError> {
+    let old = slot.inherit::<Cbor<Shard>>()?;
+    Ok(Renamed { sums: old.map(|old| old.counts.clone()).unwrap_or_default() })
+}
+
 #[message]
 #[derive(Default)]
 struct Message {
@@ -153,11 +158,6 @@ fn a_program_without_keep_warns_of_the_states_that_it_never_takes() {
 
 #[test]
 fn a_checkpoint_of_another_type_is_not_served_until_load_inherits_it() {
-    async fn rename(slot: Loading) -> Result<Renamed, BoxError> {
-        let old = slot.inherit::<Cbor<Shard>>()?;
-        Ok(Renamed { sums: old.map(|old| old.counts.clone()).unwrap_or_default() })
-    }
-
     check(0..1, |world| async move {
         let (warnings, table) = (Log::warnings(), Table::default());
         let own = table.clone();
@@ -184,5 +184,20 @@ fn a_checkpoint_of_another_type_is_not_served_until_load_inherits_it() {
         });
         rig.crash(0).await;
         assert_eq!(rig.count_at(1, 2).await, KEYS);
+    });
+}
+
+#[test]
+fn load_inherits_a_type_that_ignores_a_field_of_an_unreadable_state_with_a_warning() {
+    check(0..1, |world| async move {
+        let warnings = Log::warnings();
+        let wider = |parts: Parts| Ok(adder(parts.slots.keep(empty::<Wider>)?, |it| &mut it.counts));
+        let rig = Rig::new(&world, Size::plain(2), wider).await;
+        assert_eq!(rig.count_at(1, 1).await, KEYS);
+
+        rig.install(|parts| Ok(adder(parts.slots.keep(rename)?, |state| &mut state.sums)));
+        rig.roll(1).await;
+        assert_eq!(rig.count_at(0, 1).await, KEYS);
+        assert_eq!(warnings.of(2, "loses the unknown field `errors`").len(), 1);
     });
 }

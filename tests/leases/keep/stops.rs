@@ -158,12 +158,10 @@ fn thousands_of_small_slots_far_apart_stop_and_start_quickly() {
         let began = world.now();
         assert_eq!(deployment.stop(&ALL, secs(0)).await, NO_ERRORS);
         let took = world.now() - began;
-        eprintln!("FIGURE stop {took:?}");
         assert!(took < secs(1), "the stop takes {took:?}");
 
         deployment.start(&ALL).await;
         let took = deployment.until_served(&keys).await;
-        eprintln!("FIGURE start {took:?}");
         assert!(took < secs(9), "the start takes {took:?}");
     });
 }

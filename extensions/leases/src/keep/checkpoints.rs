@@ -160,6 +160,7 @@ pub(super) struct SavedLocally;
 /// The error of a load that fails until an operator acts, and so makes the node unready.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
+#[cfg_attr(not(feature = "store"), allow(dead_code, reason = "only the store returns it"))]
 pub(super) struct Unreadable(pub(super) String);
 
 /// The place, the interval and the running calls of the checkpoints of one name.

@@ -5,19 +5,18 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use chinwag::Bytes;
-use chinwag::extension::excerpt;
 use chinwag::runtime::BoxFuture;
 
 use super::attempt::{catching, until_done};
 use super::cell::Loaded;
 use super::checkpoints::{Checkpointing, LeaseInfo, Unreadable};
 use super::health::{Health, Reading};
-use super::loading::{Loading, Offer};
+use super::loading::{Loading, Offer, warn_of_dropped_field};
 use super::state::{AnyState, Decoded, cargo_of, cbor_in};
 use super::traffic::Call;
 use crate::error::BoxError;
 use crate::service::Cargo;
-use crate::warnings::{Step, Trouble};
+use crate::warnings::Step;
 
 type Made = Result<Box<dyn AnyState>, BoxError>;
 
@@ -97,9 +96,7 @@ impl Loader {
             Ok(Decoded { state, ignored_field: Some(field) }) => {
                 let offer = Offer::PartlyRead(cargo.clone());
                 self.convert(lease, offer).await.or_else(|outcome| {
-                    let field = excerpt(field.escape_debug());
-                    let message = format!("a state loses the unknown field `{field}`: {outcome}");
-                    lease.warn(Trouble::FieldDropped, message);
+                    warn_of_dropped_field(lease, &field, &outcome);
                     Ok(Loaded { state, is_unsaved: false })
                 })
             }

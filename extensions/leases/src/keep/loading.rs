@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use chinwag::extension::IgnoredFields;
+use chinwag::extension::{IgnoredFields, excerpt};
 use chinwag::messages::{Described, Received};
 
 use super::checkpoints::LeaseInfo;
 use super::state::cbor_in;
 use crate::error::InheritError;
 use crate::service::Cargo;
+use crate::warnings::Trouble;
 
 /// The state that a call of `load` may inherit.
 pub(super) enum Offer {
@@ -61,7 +62,8 @@ impl Loading {
     /// ```
     ///
     /// A state that this program cannot read is never dropped. Until `load` inherits it, its slot
-    /// is not served, and the node is unready. The state moves on unchanged with its slot.
+    /// is not served, and the node is unready. The state moves on unchanged with its slot. If `B`
+    /// ignores a field of such a state, a warning is logged.
     ///
     /// `load` is also called for a state that this program can read, but with a field that it would
     /// ignore, as when one field has replaced another. This method then returns the state only as a
@@ -72,20 +74,29 @@ impl Loading {
     /// [`InheritError`] if this program cannot read the state, and it is no valid `B` either.
     /// Another type can then be tried.
     pub fn inherit<B: Described>(&self) -> Result<Option<Received<B>>, InheritError> {
-        let state = match &self.offer {
-            Offer::Nothing => None,
-            Offer::Unreadable(cargo) => cargo.decode::<B>()?,
-            Offer::PartlyRead(cargo) => decode_whole::<B>(cargo),
+        let (cargo, state) = match &self.offer {
+            Offer::Nothing => return Ok(None),
+            Offer::Unreadable(cargo) => (cargo, cargo.decode::<B>()?),
+            Offer::PartlyRead(cargo) => (cargo, cargo.decode::<B>().unwrap_or(None)),
         };
+
+        let ignored = cbor_in(cargo).and_then(|bytes| IgnoredFields::find_for_body::<B>(bytes));
+        if let Some(ignored) = ignored {
+            if matches!(self.offer, Offer::PartlyRead(_)) {
+                return Ok(None);
+            }
+            warn_of_dropped_field(&self.lease, ignored.name(), "`load` inherits a type without it");
+        }
+
         self.is_taken.fetch_or(state.is_some(), Relaxed);
         Ok(state)
     }
 }
 
-/// Returns the state in `cargo` as a `B`, unless it is none or would lose a field.
-fn decode_whole<B: Described>(cargo: &Cargo) -> Option<Received<B>> {
-    let state = cargo.decode::<B>().ok()??;
-    IgnoredFields::find_for_body::<B>(cbor_in(cargo)?).is_none().then_some(state)
+/// Logs that the state of the slot of `lease` loses `field` for the reason `why`.
+pub(super) fn warn_of_dropped_field(lease: &LeaseInfo, field: &str, why: &str) {
+    let field = excerpt(field.escape_debug());
+    lease.warn(Trouble::FieldDropped, format!("a state loses the unknown field `{field}`: {why}"));
 }
 
 impl fmt::Debug for Loading {

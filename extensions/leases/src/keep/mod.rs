@@ -52,9 +52,9 @@ use crate::slots::{Held, Slots};
 /// A handle for the states `S` of the slots that this node holds, from [`Slots::keep`]. It is cheap
 /// to clone, and does not keep the node alive.
 ///
-/// **No acknowledged change is dropped in silence.** A crash or a lost lease costs the changes since
-/// the last save, and [`Kept::commit`] waits for that save. A state that cannot be read stops its
-/// slot, and the condition `slots NAME` makes the node unready. A state that cannot be saved is
+/// **No acknowledged change is dropped in silence.** A crash or a lost lease costs the changes
+/// since the last save, and [`Kept::commit`] waits for that save. A state that cannot be read stops
+/// its slot, and the condition `slots NAME` makes the node unready. A state that cannot be saved is
 /// still served, and fails [`Node::run`](chinwag::Node::run) if the leave drops it. Without
 /// checkpoints, a state ends with the last node that competes, which is no failure.
 ///
