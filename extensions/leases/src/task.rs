@@ -162,6 +162,11 @@ impl Task {
     fn check_needs(&self) {
         let Some(node) = self.set.shared.node.upgrade() else { return };
         let mut state = self.set.state();
+        let name = &self.set.name;
+        if state.needs.check_store(&node) && state.has_held {
+            info!(target: LOG, name, "the slots go to other nodes, if their stores are ready");
+        }
+
         let Some(change) = state.needs.check(&node) else { return };
         if state.placement.is_none() {
             return;
@@ -170,7 +175,6 @@ impl Task {
         self.set.rank(&mut state);
         drop(state);
 
-        let name = &self.set.name;
         match change {
             Change::Met => info!(target: LOG, name, "this node competes for its slots again"),
             Change::Starting(reason) => {
@@ -310,7 +314,7 @@ impl Task {
         if effects.has_new_role
             && let Some(node) = shared.node.upgrade()
         {
-            _ = shared.announce(&node, &lock(&shared.sets), None); // the entry keeps its length
+            _ = shared.announce(&node, &lock(&shared.sets), None); // its shortest form still fits
             shared.recheck.notify_one();
             task_waker.notify_one(); // the slots that this node should request have changed
         }

@@ -185,6 +185,24 @@ pub(crate) struct Scanned {
     pub(crate) total: u64,
 }
 
+/// A request for the keys under a prefix that have a value, in key order (PROTOCOL.md §6.3.15).
+#[message(name = "list", reply = ListReply, idempotent)]
+pub(crate) struct List {
+    pub(crate) keyspace: String,
+    pub(crate) prefix: Vec<u8>,
+    /// The last key of the previous page, or `None` for the first page.
+    pub(crate) after: Option<Vec<u8>>,
+    /// The most keys in the reply, which never has more than `BATCH_MAX`.
+    pub(crate) max: u64,
+}
+
+#[message]
+pub(crate) struct ListReply {
+    pub(crate) keys: Vec<Named>,
+    /// Whether the sender's storage has failed or hangs, so that it may be unable to read them.
+    pub(crate) is_sick: bool,
+}
+
 /// The first phase of a purge: a request to store these tombstones durably, and to confirm that
 /// they may be purged (PROTOCOL.md §6.5.3).
 #[message(name = "confirm", reply = Confirmed)]
