@@ -109,7 +109,7 @@ impl Keyspace {
             let timeout = self.shared.config.timeout;
             let mut plan = self.plan_quorum_read(&node, node.now().mono + timeout).await?;
             let order = located.replicas.iter().map(|id| (*id, 0)).collect();
-            plan.quota = Quota { needs: vec![1], order };
+            plan.quota = Quota { needs: vec![1], order, backs_up_everywhere: false };
 
             // The value shares the link with exchanges. A read that gave up would waste its bytes.
             let until = node.now().mono + timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
