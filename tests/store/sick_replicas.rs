@@ -91,3 +91,13 @@ fn a_far_disk_that_recovers_in_an_idle_time_is_awaited_at_once() {
         assert_eq!(sites.write(10, secs(1)).await.far_copies, 10);
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn small_puts_keep_their_far_copies_after_large_ones_have_missed_theirs() {
+    check(0..1, |world| async move {
+        let sites = Sites::start(&world, TWO_NEAR_ONE_FAR).await;
+        sites.write_large(3).await;
+        assert_eq!(sites.write(30, millis(0)).await.far_copies, 30);
+    });
+}

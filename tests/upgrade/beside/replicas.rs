@@ -335,6 +335,15 @@ impl Sites {
         failures(&self.world, &self.keyspace, 100, millis(200), level).await
     }
 
+    /// Makes `count` puts, ten seconds apart, whose values cross the far link too slowly.
+    pub(crate) async fn write_large(&self, count: u64) {
+        for key in 0..count {
+            self.world.run_for(secs(10)).await;
+            self.keyspace.put(key, vec![7; 150_000], Quorum).await.expect("near ones");
+        }
+        self.world.run_for(secs(3)).await;
+    }
+
     /// Sets the time of a write on the disks of the other data centres.
     pub(crate) fn set_far_disks(&self, write: Duration) {
         for host in self.hosts(|site| site != self.sites[0]) {
@@ -415,6 +424,15 @@ fn print_slow_far_disk(interval: Duration) {
     });
 }
 
+fn print_small_after_large() {
+    check(0..1, |world| async move {
+        let sites = Sites::start(&world, TWO_NEAR_ONE_FAR).await;
+        sites.write_large(3).await;
+        let copies = sites.write(30, Duration::ZERO).await.far_copies;
+        println!("small puts after large ones, far copies: {copies} of 30");
+    });
+}
+
 pub(crate) fn main() {
     for time in [secs(2), secs(20)] {
         print_first_copy(time);
@@ -428,4 +446,5 @@ pub(crate) fn main() {
     for interval in [secs(1), secs(10)] {
         print_slow_far_disk(interval);
     }
+    print_small_after_large();
 }

@@ -222,9 +222,11 @@ impl Table {
         }
     }
 
-    /// Returns whether the condition `name` admits one-way messages although it refuses calls.
+    /// Returns whether the condition `name` admits one-way messages although it refuses calls. One
+    /// that has failed does not, so that their senders learn of the loss.
     fn spares_one_way(&self, name: &str) -> bool {
-        self.entries.get(name).is_some_and(|entry| entry.outage.grace() == Grace::OneWay)
+        let Some(Entry { status, outage, .. }) = self.entries.get(name) else { return false };
+        outage.grace() == Grace::OneWay && status.state != ConditionState::Failed
     }
 
     /// Returns the first of the refusals that the conditions `names` give.

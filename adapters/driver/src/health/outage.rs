@@ -18,8 +18,8 @@ const MET_MIN: Duration = Duration::from_secs(5);
 pub enum Grace {
     /// They are refused at once, because their handlers would give wrong answers.
     None,
-    /// They are refused at once, as with `None`. But one-way messages are admitted without a time
-    /// limit, because their senders cannot try another member.
+    /// They are refused at once, as with `None`. But one-way messages are admitted unless the
+    /// condition has failed, because their senders cannot try another member.
     OneWay,
     /// They are admitted for 5 s, because their handlers wait for the extension, or fail.
     Usual,

@@ -85,7 +85,8 @@ pub trait Service: Sized + Send + Sync + 'static {
     ///
     /// The exception is a new replica that has found a store to copy. Until it is ready, it refuses
     /// calls at once, because a watcher there lacks keys. It admits one-way messages for all that
-    /// time. Their handlers should read the store itself, which asks a quorum for a missing key.
+    /// time, unless its storage fails. Their handlers should read the store itself, which asks a
+    /// quorum for a missing key.
     ///
     /// The node must have each condition when the service is added. If one is removed later, calls
     /// are refused at once. [`Node::check_need`](crate::Node::check_need) applies these rules to

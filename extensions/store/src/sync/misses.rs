@@ -10,6 +10,9 @@ use std::time::Duration;
 use chinwag::NodeId;
 use chinwag::protocol::time::Instant;
 
+/// The bytes of values that any link between data centres carries within the least wait.
+const SMALL_LEN: usize = 8 << 10;
+
 pub(crate) struct Misses {
     streaks: BTreeMap<NodeId, Streak>,
     /// The store's `timeout`.
@@ -22,8 +25,10 @@ struct Streak {
     latest: Sign,
     /// The end of the latest write.
     written_at: Instant,
-    /// The longest time between two of the writes.
+    /// The longest of the recent times between two of the writes. Each write halves it.
     pause_max: Duration,
+    /// The bytes of values in the smallest write that was missed.
+    len_min: usize,
     /// Whether the next background batch repeats a write that the replica has missed.
     is_resend_due: bool,
 }
@@ -44,8 +49,8 @@ impl Misses {
         Self { streaks: BTreeMap::new(), timeout }
     }
 
-    /// Records that a write has waited for `peer` in vain, for the time `wait`.
-    pub(super) fn note_miss(&mut self, peer: NodeId, now: Instant, wait: Duration) {
+    /// Records that a write of `len` bytes has waited for `peer` in vain, for the time `wait`.
+    pub(super) fn note_miss(&mut self, peer: NodeId, now: Instant, wait: Duration, len: usize) {
         let streak = self.streaks.entry(peer).or_insert(Streak::new(now));
         if matches!(streak.latest, Sign::Answered(time) if time <= wait) {
             *streak = Streak::new(now);
@@ -53,6 +58,7 @@ impl Misses {
 
         streak.latest = Sign::Missed;
         streak.is_resend_due = true;
+        streak.len_min = streak.len_min.min(len);
         streak.note_write(now);
     }
 
@@ -84,10 +90,22 @@ impl Misses {
         self.streaks.retain(|peer, _| live.contains(peer));
     }
 
-    /// Returns whether `peer` has been too late for a whole `timeout`, and would miss `wait` too.
-    /// The present wait decides, because it grows with the round trip.
-    pub(super) fn is_lagging(&self, peer: NodeId, now: Instant, wait: Duration) -> bool {
+    /// Returns whether `peer` has been too late for a whole `timeout`, and would miss `wait` for a
+    /// write of `len` bytes too. The present wait decides, because it grows with the round trip.
+    pub(super) fn is_lagging(
+        &self,
+        peer: NodeId,
+        now: Instant,
+        wait: Duration,
+        len: usize,
+    ) -> bool {
         let Some(streak) = self.streaks.get(&peer) else { return false };
+
+        // A thin link delays only large writes, so their misses say nothing about a small one.
+        if len.max(SMALL_LEN) * 2 < streak.len_min {
+            return false;
+        }
+
         let is_late = match streak.latest {
             Sign::Missed => true,
             Sign::Answered(time) => time > wait,
@@ -108,12 +126,13 @@ impl Streak {
             latest: Sign::Missed,
             written_at: now,
             pause_max: Duration::ZERO,
+            len_min: usize::MAX,
             is_resend_due: false,
         }
     }
 
     fn note_write(&mut self, now: Instant) {
-        self.pause_max = self.pause_max.max(now.since(self.written_at));
+        self.pause_max = (self.pause_max / 2).max(now.since(self.written_at));
         self.written_at = now;
     }
 }

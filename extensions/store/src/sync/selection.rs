@@ -58,11 +58,17 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Returns the waits of a write whose local copy has taken `local_time`.
+    /// Returns the waits of a write of `len` bytes whose local copy has taken `local_time`.
     ///
     /// The wait for a remote replica does not follow the recent answers. A request that is given up
     /// has no response time, so that wait would shrink to the time of the local answers.
-    pub(crate) fn write_waits(&self, shared: &Shared, node: &Node, local_time: Duration) -> Waits {
+    pub(crate) fn write_waits(
+        &self,
+        shared: &Shared,
+        node: &Node,
+        len: usize,
+        local_time: Duration,
+    ) -> Waits {
         let timeout = shared.config.timeout;
         let mut remote = Vec::new();
         let mut lagging = Vec::new();
@@ -72,7 +78,7 @@ impl Plan {
             let wait = wait.min(timeout / 2);
 
             let now = node.now().mono;
-            if shared.spread.misses().is_lagging(peer, now, wait) {
+            if shared.spread.misses().is_lagging(peer, now, wait, len) {
                 lagging.push(peer);
             } else if !lock(&shared.cuts).has(now, peer) {
                 remote.push((peer, wait));
@@ -82,8 +88,15 @@ impl Plan {
         Waits { backup: shared.write_patience.wait(timeout), remote, lagging }
     }
 
-    /// Records which remote replica has confirmed a write, or that none has done so within `waits`.
-    pub(crate) fn note_remote_copy(&self, shared: &Shared, waits: &Waits, confirmed: &[NodeId]) {
+    /// Records which remote replica has confirmed a write of `len` bytes, or that none has done so
+    /// within `waits`.
+    pub(crate) fn note_remote_copy(
+        &self,
+        shared: &Shared,
+        len: usize,
+        waits: &Waits,
+        confirmed: &[NodeId],
+    ) {
         if self.remote.is_empty() {
             return;
         }
@@ -96,7 +109,7 @@ impl Plan {
 
         misses.retain(&self.remote);
         for &(peer, wait) in &waits.remote {
-            misses.note_miss(peer, now, wait);
+            misses.note_miss(peer, now, wait, len);
         }
         for &peer in &waits.lagging {
             misses.note_skip(peer, now);

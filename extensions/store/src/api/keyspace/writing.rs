@@ -385,7 +385,9 @@ impl Sending<'_> {
             return Err(TooFew { answered: 1, needed, failures: Vec::new() });
         }
 
-        let waits = plan.write_waits(shared, self.node, self.local_time);
+        let values = self.documents.iter().filter_map(|(_, document)| document.value.as_ref());
+        let len = values.map(|value| value.len()).sum();
+        let waits = plan.write_waits(shared, self.node, len, self.local_time);
         let send = |peer| self.send(plan, peer);
         let gathered = plan.gather(shared, self.node, &waits, self.until, send).await;
         replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
@@ -397,7 +399,7 @@ impl Sending<'_> {
         if gathered.lacking > 0 {
             return Err(plan.too_few(gathered));
         }
-        plan.note_remote_copy(shared, &waits, &replicas);
+        plan.note_remote_copy(shared, len, &waits, &replicas);
 
         let superseded = gathered.answers.iter().map(|(_, newer)| *newer).max().unwrap_or(0);
         Ok(Written { version, replicas, superseded })
