@@ -1,6 +1,7 @@
 //! Calls and local reads on a replica that is not ready yet (PROTOCOL.md §6.4.7).
 
 use chinwag::Consistency::{All, None as Local, One, Quorum};
+use chinwag::extension::{ConditionExt, Grace};
 use chinwag::{Code, Node, Status, View, service};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
@@ -151,6 +152,28 @@ fn no_event_is_lost_while_a_replica_makes_its_first_copy() {
         let keyspace = stores.get(0).expect("it runs").keyspace("k").expect("a name");
         let noted = keyspace.get_many(events, Quorum).await.expect("all run");
         assert_eq!(noted.iter().flatten().count(), 100);
+    });
+}
+
+#[test]
+fn a_condition_that_has_failed_during_the_copy_refuses_events() {
+    check(0..1, |world| async move {
+        let nodes = world.cluster(2, chinwag_tests::reports::nothing).await;
+        let extension = StoreExtension::new(MemoryStorage::new()).replicas_at_least(1);
+        let store = nodes[0].add_extension(extension).await.expect("opened");
+
+        // This condition stands for that of a copying replica.
+        let condition = nodes[1].condition("store");
+        condition.set_grace(Grace::OneWay);
+        nodes[1].add_service(Lookup(store.keyspace("k").expect("a name"))).expect("added");
+
+        let client = LookupClient(nodes[0].client(2));
+        client.note(&1).await.expect("it is queued");
+        client.0.flush().await.expect("it is admitted");
+
+        condition.set_failed("the disk is full");
+        client.note(&2).await.expect("it is queued");
+        client.0.flush().await.expect_err("it is refused");
     });
 }
 
