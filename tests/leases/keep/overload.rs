@@ -61,7 +61,6 @@ fn large_slots_on_thin_links_take_turns_and_load_first() {
 
         let len = stored_len(&deployment.host(0).store()).await;
         let age = deployment.metric(0, "chinwag_leases_unsaved_seconds");
-        let failed = deployment.metric(0, "chinwag_leases_saves_failed_total");
         let took = fail_over(&world, &deployment, &keys).await;
         assert!(len < 40_000_000, "the store has {len} bytes, for states of 29 MB");
         assert!(age < 45, "a change is unsaved for {age} s");
@@ -107,6 +106,7 @@ fn slots_that_share_four_connections_load_soon_after_a_kill() {
         let age = deployment.metric(0, "chinwag_leases_unsaved_seconds");
         let took = fail_over(&world, &deployment, &keys).await;
         assert_eq!((saved, failed), (300, 0));
+        assert!(age < 15, "a change is unsaved for {age} s");
         assert!(took < secs(8), "the slots are unserved for {took:?}");
     });
 }

@@ -191,7 +191,8 @@ fn a_checkpoint_of_another_type_is_not_served_until_load_inherits_it() {
 fn load_inherits_a_type_that_ignores_a_field_of_an_unreadable_state_with_a_warning() {
     check(0..1, |world| async move {
         let warnings = Log::warnings();
-        let wider = |parts: Parts| Ok(adder(parts.slots.keep(empty::<Wider>)?, |it| &mut it.counts));
+        let wider =
+            |parts: Parts| Ok(adder(parts.slots.keep(empty::<Wider>)?, |it| &mut it.counts));
         let rig = Rig::new(&world, Size::plain(2), wider).await;
         assert_eq!(rig.count_at(1, 1).await, KEYS);
 
