@@ -118,7 +118,7 @@ impl Passing {
 
     /// Returns whether another node wants the state, but its size or its form keeps it from there.
     pub(crate) fn has_waiting_heir(&self) -> bool {
-        self.is_stuck || (self.is_local && !self.set.state().others.candidates.is_empty())
+        (self.is_stuck || self.is_local) && !self.set.state().others.candidates.is_empty()
     }
 
     /// Hands the slot over in a background task. Without state, the slot is only released unless

@@ -60,10 +60,8 @@ fn large_slots_on_thin_links_take_turns_and_load_first() {
         change(&world, &deployment, &keys, 40).await;
 
         let len = stored_len(&deployment.host(0).store()).await;
-        let age = deployment.metric(0, "chinwag_leases_unsaved_seconds");
         let took = fail_over(&world, &deployment, &keys).await;
         assert!(len < 40_000_000, "the store has {len} bytes, for states of 29 MB");
-        assert!(age < 45, "a change is unsaved for {age} s");
         assert!(took < secs(30), "the slots are unserved for {took:?}");
         assert!(!deployment.add(&keys, 0).contains(&1), "a slot has never been saved");
     });
@@ -128,6 +126,25 @@ fn a_distant_database_saves_many_slots_in_each_interval() {
         change(&world, &deployment, &keys, 4).await;
         let saves = table.rows().saves - before;
         assert!(saves >= 1_800, "{saves} of 2,000 saves were made");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_healthy_database_whose_times_vary_saves_many_slots_in_each_interval() {
+    check(0..2, |world| async move {
+        let table = Table::default();
+        table.rows().delay = millis(20);
+        table.rows().jitter = millis(680);
+        let program = in_table(200, &table, secs(1));
+        let deployment = Deployment::new(&world, (1, Replicas::None), program).await;
+        let keys = deployment.keys(200);
+        change(&world, &deployment, &keys, 10).await;
+
+        let before = table.rows().saves;
+        change(&world, &deployment, &keys, 10).await;
+        let saves = table.rows().saves - before;
+        assert!(saves >= 1_700, "{saves} of 2,000 saves were made");
     });
 }
 

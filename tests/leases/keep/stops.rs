@@ -181,6 +181,63 @@ fn a_leave_fails_if_the_link_is_too_slow_for_a_state_without_checkpoints() {
     });
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_loss_in_an_operators_leave_fails_the_run_when_that_ends() {
+    check(0..1, |world| async move {
+        let table = Table::default();
+        let deployment =
+            Deployment::new(&world, (1, Replicas::None), in_table(8, &table, HOUR)).await;
+        change_twice(&world, &deployment, 8).await;
+
+        table.rows().is_down = true;
+        let node = deployment.host(0).node;
+        node.runtime().spawn(async move { _ = node.leave().await });
+        world.run_for(secs(15)).await;
+
+        let errors = deployment.stop(&[0], secs(0)).await;
+        assert!(errors.len() == 1 && errors[0].contains("are lost"), "{errors:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_hand_over_loses_nothing_although_the_database_is_down() {
+    check(0..1, |world| async move {
+        let table = Table::default();
+        let own_table = table.clone();
+        let program = move |host: &Host| {
+            let load = async |_| Ok(shard_of(100_000));
+            Ok(shards(host.spread(48)?.keep_with_checkpoints(own_table.clone(), HOUR, load)?))
+        };
+        let deployment = Deployment::new(&world, (3, Replicas::None), program).await;
+        let keys = change_twice(&world, &deployment, 48).await;
+
+        table.rows().is_down = true;
+        world.now_goes_wrong().links(Quality { bandwidth: Some(110_000), ..Quality::default() });
+        assert_eq!(deployment.stop(&[2], secs(0)).await, NO_ERRORS);
+        assert_eq!(deployment.count_at(&keys, 0, 2).await, 48);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_majority_that_is_only_slow_excuses_no_loss() {
+    check(0..1, |world| async move {
+        let program = in_store(12, 600_000, HOUR);
+        let deployment = Deployment::new(&world, (3, Replicas::InMemory), program).await;
+        let keys = change_twice(&world, &deployment, 12).await;
+
+        world.now_goes_wrong().links(Quality { bandwidth: Some(60_000), ..Quality::default() });
+        let errors = deployment.stop(&[2], secs(0)).await;
+        let kept = deployment.count_at(&keys, 0, 2).await;
+        assert!(
+            kept == 12 || !errors.is_empty(),
+            "`run` is `Ok`, and {kept} of 12 states are kept"
+        );
+    });
+}
+
 /// A counter beside a list that can be too deep for CBOR.
 #[derive(Default, Serialize, Deserialize)]
 struct Nested {

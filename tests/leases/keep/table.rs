@@ -22,6 +22,10 @@ pub(super) struct Rows {
     pub(super) saves: usize,
     /// The time that a save takes.
     pub(super) delay: Duration,
+    /// The most time that is added to `delay`. Ten saves in a row each add another share of it.
+    pub(super) jitter: Duration,
+    /// The number of saves that have begun.
+    begun: u32,
     /// The time that a load takes.
     pub(super) load_delay: Duration,
     /// The slot whose saves and loads fail.
@@ -32,6 +36,13 @@ pub(super) struct Rows {
     pub(super) hanging: BTreeSet<u32>,
     /// The connections that all nodes share, if they are limited.
     pub(super) pool: Option<Arc<Semaphore>>,
+}
+
+impl Rows {
+    fn next_delay(&mut self) -> Duration {
+        self.begun += 1;
+        self.delay + self.jitter * (self.begun * 7 % 10) / 9
+    }
 }
 
 impl Table {
@@ -59,7 +70,7 @@ impl Checkpoints for Table {
         }
 
         let _connection = self.connect().await?;
-        let delay = self.rows().delay;
+        let delay = self.rows().next_delay();
         NodeRuntime::current().sleep(delay).await;
 
         let mut rows = self.rows_of(lease)?;

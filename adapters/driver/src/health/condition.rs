@@ -138,9 +138,8 @@ pub trait ConditionExt {
     /// Reports a failure that only a restart repairs, which ends [`Node::run`](crate::Node::run).
     fn set_failed_fatally(&self, reason: String);
 
-    /// Reports that the leave has lost work, so that [`Node::run`](crate::Node::run) fails. Does
-    /// nothing unless `run` has begun the leave. It works until the node has shut down, even if the
-    /// condition was removed.
+    /// Reports that the node's leave has lost work, so that [`Node::run`](crate::Node::run) fails
+    /// when it ends. It works until the node has shut down, even if the condition was removed.
     fn fail_leave(&self, reason: String);
 
     /// Sets how the calls that need this condition are treated until it is next met. A new
@@ -162,12 +161,9 @@ impl ConditionExt for Condition {
     }
 
     fn fail_leave(&self, reason: String) {
-        let mut table = lock(&self.all.table);
-        if table.is_run_leaving {
-            let name = self.name.to_string();
-            let status = ConditionStatus { name, state: ConditionState::Failed, reason };
-            table.task_failure.get_or_insert(status);
-        }
+        let name = self.name.to_string();
+        let status = ConditionStatus { name, state: ConditionState::Failed, reason };
+        lock(&self.all.table).task_failure.get_or_insert(status);
     }
 
     fn set_grace(&self, grace: Grace) {

@@ -21,7 +21,7 @@ const LAST_SAVE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The means that keeps a departing state if no node takes it.
 pub(super) enum Fallback {
-    /// The saver of the cell, which reports a loss itself.
+    /// The saver of the cell, whose handle reports a loss itself.
     Save(Saving),
     /// The slots have no checkpoints. A state without an heir is meant to end.
     Nothing,

@@ -49,7 +49,9 @@ impl Health {
     /// Logs that changes of the slot of `lease` are dropped. In a leave, that fails `Node::run`.
     pub(super) fn report_loss(&self, lease: &LeaseInfo, why: impl fmt::Display) {
         let message = format!("the unsaved changes of slot {} are lost: {why}", lease.slot());
-        self.condition.fail_leave(printable(&message));
+        if lease.is_leaving() {
+            self.condition.fail_leave(printable(&message));
+        }
         if !lease.runtime().has_ended() {
             lease.warn(Trouble::Unsaved, message);
         }

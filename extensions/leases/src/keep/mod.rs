@@ -111,8 +111,8 @@ impl Slots {
     /// unsaved change, and `chinwag_leases_saves_failed_total` counts the failures.
     ///
     /// A hand-over waits only for commits. If no node takes the state, it is saved once more. A
-    /// leave waits for that, but gives up once no save has succeeded for 5 s.
-    /// [`Node::run`](chinwag::Node::run) then fails.
+    /// leave waits for that, but gives up once saves have only failed for 5 s, or at the node's
+    /// `drain_timeout`. [`Node::run`](chinwag::Node::run) then fails.
     ///
     /// A checkpoint that cannot be loaded is tried again, and its slot is not served meanwhile.
     ///

@@ -1,9 +1,9 @@
 //! [`Saver`]: saves the checkpoints of one lease, one after the other.
 
 use std::hash::{DefaultHasher, Hasher as _};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 
 use chinwag::cluster::WorkGuard;
 use chinwag::node_runtime::JoinHandle;
@@ -17,12 +17,25 @@ use super::checkpoints::{Checkpointing, LeaseInfo, SavedLocally};
 use super::health::Health;
 use super::traffic::{Call, Turn};
 use crate::error::BoxError;
+use crate::shared::lock;
 use crate::warnings::{Step, Trouble};
 
-/// The handle of a running [`Saver`]. Dropping it ends the saver.
+/// The handle of a running [`Saver`]. Dropping it ends the saver, and reports the loss of the changes
+/// that are neither saved nor handed over by then.
 pub(super) struct Saving {
     task: JoinHandle<()>,
-    is_hopeless: Arc<AtomicBool>,
+    cell: Arc<Cell>,
+    health: Arc<Health>,
+    progress: Arc<Progress>,
+}
+
+/// The facts that a [`Saver`] shares with its handle.
+#[derive(Default)]
+struct Progress {
+    /// The reason why the latest save has failed, if it has.
+    failure: Mutex<Option<String>>,
+    /// Whether the last save fails, and no slot was saved for a while.
+    is_hopeless: AtomicBool,
 }
 
 impl Saving {
@@ -32,7 +45,7 @@ impl Saving {
 
     /// Returns whether the last save of the lease has not ended, and may soon succeed.
     pub(super) fn is_promising(&self) -> bool {
-        !self.has_ended() && !self.is_hopeless.load(Relaxed)
+        !self.has_ended() && !self.progress.is_hopeless.load(Relaxed)
     }
 
     /// Waits for the saver's end for at most half a window of `lease`. Returns whether it has come.
@@ -45,25 +58,26 @@ impl Saving {
 impl Drop for Saving {
     fn drop(&mut self) {
         self.task.abort();
+
+        if self.cell.unsaved_since().is_some() {
+            let failure = lock(&self.progress.failure).take();
+            let why = failure.as_deref().unwrap_or("the save has not ended in time");
+            self.health.report_loss(&self.cell.lease, why);
+        }
     }
 }
 
-/// The task that saves one cell. If it ends before the cell's changes are saved or handed over, it
-/// reports their loss.
+/// The task that saves one cell.
 pub(super) struct Saver {
     cell: Arc<Cell>,
     checkpointing: Arc<Checkpointing>,
-    health: Arc<Health>,
+    progress: Arc<Progress>,
     /// The number of the latest save, even if it has failed.
     number: u64,
     /// The size of the state at the latest save, in bytes.
     len: Option<usize>,
     /// The hash of the state of the latest save, if that has succeeded.
     saved_hash: Option<u64>,
-    /// The reason why the latest save has failed, if it has.
-    failure: Option<String>,
-    /// Whether the last save fails, and no slot was saved for a while.
-    is_hopeless: Arc<AtomicBool>,
     /// Delays a leave until the saver has ended.
     _guard: Option<Arc<WorkGuard>>,
 }
@@ -85,16 +99,14 @@ impl Saver {
         guard: Option<Arc<WorkGuard>>,
     ) -> Saving {
         let runtime = cell.lease.runtime().clone();
-        let is_hopeless = Arc::new(AtomicBool::new(false));
+        let progress = Arc::new(Progress::default());
         let mut saver = Self {
-            cell,
+            cell: cell.clone(),
             checkpointing,
-            health,
+            progress: progress.clone(),
             number: 0,
             len: None,
             saved_hash: None,
-            failure: None,
-            is_hopeless: is_hopeless.clone(),
             _guard: guard,
         };
 
@@ -102,7 +114,7 @@ impl Saver {
             saver.save_until_last_call().await;
             saver.save_once_more().await;
         });
-        Saving { task, is_hopeless }
+        Saving { task, cell, health, progress }
     }
 
     async fn save_until_last_call(&mut self) {
@@ -152,7 +164,7 @@ impl Saver {
             // While other slots are saved, the database is only overloaded.
             let progress_at = traffic.saved_at().map_or(called_at, |at| at.max(called_at));
             let is_hopeless = runtime.now().mono >= progress_at + term.ending_max();
-            self.is_hopeless.store(is_hopeless, Relaxed);
+            self.progress.is_hopeless.store(is_hopeless, Relaxed);
             if is_hopeless && cell.lease.is_leaving() {
                 return;
             }
@@ -176,8 +188,9 @@ impl Saver {
                 Err(error.to_string())
             }
         };
-        let commits = cell.end_save(saved.is_ok(), &confirmation);
-        self.failure = saved.err().map(|error| error.to_string());
+        let is_saved = saved.is_ok();
+        let commits = cell.end_save(is_saved, &confirmation);
+        *lock(&self.progress.failure) = saved.err().map(|error| error.to_string());
 
         if commits > 0 {
             // Callers that commit again at once get to share the next save, also those of other
@@ -185,7 +198,7 @@ impl Saver {
             yield_now().await;
             yield_now().await;
         }
-        self.failure.is_none()
+        is_saved
     }
 
     async fn try_save(&mut self, turn: Turn<'_>) -> Result<Saved, BoxError> {
@@ -224,14 +237,5 @@ impl Saver {
             Saved::Locally => lease.warn(Trouble::SavedLocally, SavedLocally),
         }
         Ok(saved)
-    }
-}
-
-impl Drop for Saver {
-    fn drop(&mut self) {
-        if self.cell.unsaved_since().is_some() {
-            let why = self.failure.as_deref().unwrap_or("the save has not ended in time");
-            self.health.report_loss(&self.cell.lease, why);
-        }
     }
 }

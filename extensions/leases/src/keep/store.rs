@@ -19,12 +19,12 @@
 //!    find no checkpoint.
 //! 5. Before a save writes parts, it deletes those of its lease's failed saves. So a lease has the
 //!    parts of at most two saves.
-//! 6. A leaving node that reaches no quorum writes its last save to the local replica, but only as
+//! 6. If the majority is gone, a leaving node writes its last save to the local replica, but only as
 //!    a head without parts. A head could otherwise spread without them.
 
 mod folder;
 
-use chinwag::{Bytes, Node};
+use chinwag::{Bytes, Code, Node};
 use chinwag_store::{Store, WriteError};
 
 use self::folder::Folder;
@@ -91,11 +91,7 @@ async fn write(
     let is_in_vain = may_stay_local() && lease.set().state().has_saved_locally;
     if !is_in_vain {
         let Err(error) = folder.write(version, state.clone()).await else { return Ok(()) };
-        let lacks_quorum = matches!(
-            error.downcast_ref(),
-            Some(WriteError::Select(_) | WriteError::Replicas { .. })
-        );
-        if !lacks_quorum || !may_stay_local() {
+        if !error.downcast_ref().is_some_and(is_majority_gone) || !may_stay_local() {
             return Err(error);
         }
     }
@@ -103,6 +99,19 @@ async fn write(
     folder.write_locally(version, &state).await?;
     lease.set().state().has_saved_locally = true;
     Err(SavedLocally.into())
+}
+
+/// Returns whether a write has failed because the other replicas are gone. Those that are only slow
+/// go on, and their nodes would load an older checkpoint than a local one.
+fn is_majority_gone(error: &WriteError) -> bool {
+    match error {
+        WriteError::Select(_) => true,
+        WriteError::Replicas { few, .. } => {
+            let mut codes = few.failures.iter().map(|(_, status)| status.code);
+            !codes.any(|code| matches!(code, Code::DeadlineExceeded | Code::Overloaded))
+        }
+        _ => false,
+    }
 }
 
 /// Makes the node leave the slots of `set` to others while `store` is unready.

@@ -1,8 +1,9 @@
 //! [`Window`]: how many loads or saves of one name may run at once.
 //!
 //! The right number is about four for a thin link or a small pool of connections, and thousands for
-//! a distant database. So the window grows while calls take hardly longer than the quickest one,
-//! and shrinks when they queue somewhere or fail.
+//! a distant database. So the window grows while calls take hardly longer than they do without a
+//! queue, and shrinks when they queue somewhere or fail. Single calls of a healthy database differ
+//! widely, so only their average can show a queue.
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ const LIMIT_MIN: usize = 4;
 /// The time for which a call may queue in the network or the database, and still count as quick.
 const QUEUE_TIME: Duration = Duration::from_millis(250);
 
-/// The number of slow calls in a row at the least limit that shows that the database itself has
-/// become slower.
+/// The number of calls with a slow average at the least limit that shows that the database itself
+/// has become slower.
 const STREAK_MAX: usize = 8;
 
 /// The rate in kB/s at which the state of a call is expected to travel at least.
@@ -24,15 +25,17 @@ const TRAVEL_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Window {
     limit: usize,
-    /// The time of a call that does not queue, once one has ended.
-    base: Option<Duration>,
-    /// The times of the latest calls, while they are all slow at the least limit.
-    streak: Vec<Duration>,
+    /// The moving average of the calls' times, once one has ended.
+    average: Option<Duration>,
+    /// The average of calls that do not queue: the least one so far.
+    base: Duration,
+    /// The number of calls in a row with a slow average at the least limit.
+    streak: usize,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { limit: LIMIT_MIN, base: None, streak: Vec::new() }
+        Self { limit: LIMIT_MIN, average: None, base: Duration::ZERO, streak: 0 }
     }
 }
 
@@ -44,27 +47,39 @@ impl Window {
     /// Returns the time after which a call with a state of `len` bytes counts as hanging.
     pub(super) fn patience(&self, len: usize) -> Duration {
         let travel_time = Duration::from_millis(len as u64 / RATE_MIN).min(TRAVEL_TIME_MAX);
-        QUEUE_TIME + self.base.unwrap_or_default() * 4 + travel_time
+        QUEUE_TIME + self.base * 4 + travel_time
     }
 
     /// Records a call that has succeeded after `time`, as one of `running` calls.
     pub(super) fn handle_success(&mut self, time: Duration, running: usize) {
-        let base = self.base.map_or(time, |base| base.min(time));
-        self.base = Some(base);
+        let average = self.average.map_or(time, |average| (average * 7 + time) / 8);
+        self.base = if self.average.is_some() { self.base.min(average) } else { average };
+        self.average = Some(average);
 
-        if time <= base + base / 4 + QUEUE_TIME {
-            self.streak.clear();
-            // A limit that is not used proves nothing. One step for each call doubles it per round.
-            if running * 2 > self.limit {
-                self.limit += 1;
-            }
-        } else if self.limit > LIMIT_MIN {
+        if average > self.base * 2 + QUEUE_TIME {
+            return self.handle_queue(average);
+        }
+
+        // A limit that is not used proves nothing. One step for each call doubles it per round.
+        self.streak = 0;
+        let is_quick = time <= self.base + self.base / 4 + QUEUE_TIME;
+        if is_quick && running * 2 > self.limit {
+            self.limit += 1;
+        }
+    }
+
+    /// Records that calls take the time `average`, which is much longer than without a queue.
+    fn handle_queue(&mut self, average: Duration) {
+        if self.limit > LIMIT_MIN {
             self.limit -= 1;
-        } else {
-            self.streak.push(time);
-            if self.streak.len() == STREAK_MAX {
-                self.base = self.streak.drain(..).min();
-            }
+            return;
+        }
+
+        // So few calls cause no queue.
+        self.streak += 1;
+        if self.streak == STREAK_MAX {
+            self.streak = 0;
+            self.base = average;
         }
     }
 

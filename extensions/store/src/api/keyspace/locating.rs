@@ -29,6 +29,10 @@ use crate::sync::selection::{Access, Plan};
 /// be the only replica with a write that has missed its level.
 const STRAGGLER_WAIT: Duration = Duration::from_millis(500);
 
+/// The time after its start in which a live voter is awaited for the whole `timeout`. It may have
+/// saved such a write as it stopped, and its link is busy with exchanges.
+const YOUTH: Duration = Duration::from_secs(60);
+
 /// The keys that one replica lists.
 struct Listed {
     replica: NodeId,
@@ -71,7 +75,7 @@ impl Store {
             self.check_voter(dropped)?;
 
             let mut lists = match keyspace.list_on_quorum(prefix, max).await {
-                Err(ReadError::Replicas(few)) if has_older_release(&few) => {
+                Err(ReadError::Replicas(few)) if has_older_release(&few.failures) => {
                     self.catch_up().await?;
                     Vec::new()
                 }
@@ -170,10 +174,19 @@ impl Keyspace {
                 Err(status) => failures.push((peer, status)),
             }
 
-            if lists.len() >= needed {
-                if !awaited.iter().any(|id| is_alive(node, *id)) {
+            if lists.len() < needed {
+                // The caller catches up instead, so it need not wait for a silent voter.
+                if has_older_release(&failures) {
                     break;
                 }
+                continue;
+            }
+
+            let mut alive = awaited.iter().filter_map(|id| uptime_if_alive(node, *id)).peekable();
+            if alive.peek().is_none() {
+                break;
+            }
+            if alive.all(|uptime| uptime > YOUTH) {
                 deadline = deadline.min(node.now().mono + STRAGGLER_WAIT);
             }
         }
@@ -227,13 +240,16 @@ impl Keyspace {
     }
 }
 
-fn is_alive(node: &Node, peer: NodeId) -> bool {
-    node.members().get(peer).is_some_and(|member| member.state == State::Alive)
+/// Returns the time since the start of `peer`, unless it is suspect or gone.
+fn uptime_if_alive(node: &Node, peer: NodeId) -> Option<Duration> {
+    let members = node.members();
+    let member = members.get(peer).filter(|member| member.state == State::Alive)?;
+    Some(Duration::from_millis(node.now().wall.as_millis().saturating_sub(member.epoch.get())))
 }
 
 /// Returns whether a replica has failed because it does not know the request.
-fn has_older_release(few: &TooFew) -> bool {
-    few.failures.iter().any(|(_, status)| status.code == Code::UnknownMethod)
+fn has_older_release(failures: &[(NodeId, Status)]) -> bool {
+    failures.iter().any(|(_, status)| status.code == Code::UnknownMethod)
 }
 
 /// Returns each key of the replicas' `lists` once, in ascending order.
