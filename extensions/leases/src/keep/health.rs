@@ -49,10 +49,13 @@ impl Health {
     /// Logs that changes of the slot of `lease` are dropped. In a leave, that fails `Node::run`.
     pub(super) fn report_loss(&self, lease: &LeaseInfo, why: impl fmt::Display) {
         let message = format!("the unsaved changes of slot {} are lost: {why}", lease.slot());
-        if lease.is_leaving() {
+
+        // The shutdown drops the tasks that a leave has cut off.
+        let has_ended = lease.runtime().has_ended();
+        if lease.is_leaving() || has_ended {
             self.condition.fail_leave(printable(&message));
         }
-        if !lease.runtime().has_ended() {
+        if !has_ended {
             lease.warn(Trouble::Unsaved, message);
         }
     }
