@@ -218,9 +218,14 @@ impl Service {
 
     /// Returns the generics of the called type, and `__C` for any `Route` to it.
     fn routed_generics(&self) -> Generics {
+        self.generics_with(&quote!(Route))
+    }
+
+    /// Returns the generics of the called type, and `__C` for any client with the trait `route`.
+    fn generics_with(&self, route: &TokenStream) -> Generics {
         let Self { root, called: (called, generics), .. } = self;
         let mut routed = generics.clone();
-        routed.params.push(parse_quote!(__C: #root::client::Route<Service = #called>));
+        routed.params.push(parse_quote!(__C: #root::client::#route<Service = #called>));
         routed
     }
 }

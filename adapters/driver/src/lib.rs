@@ -273,7 +273,7 @@ pub mod client {
     pub use crate::call::options::CallOptions;
     pub use crate::call::reply::Reply;
     pub use crate::call::request::Request;
-    pub use crate::call::route::Route;
+    pub use crate::call::route::{Route, StreamRoute};
     pub use crate::call::stream_call::{CallReader, StreamCall};
     #[cfg(feature = "tower")]
     pub use crate::call::tower::TowerClient;
@@ -385,6 +385,7 @@ pub mod error {
 /// | order waiting requests under overload | [`Queue`](extension::Queue) |
 /// | quote a peer's text in a log | [`printable`](extension::printable), [`excerpt`](extension::excerpt) |
 /// | reuse a service's methods, or call them under another name | [`include_methods`](extension::include_methods), [`RequestExt`](extension::RequestExt) |
+/// | let calls follow a key to another member | [`send_until`](extension::send_until), [`StreamRequest`](extension::StreamRequest), [`StreamCallExt`](extension::StreamCallExt) |
 /// | read and save files | [`read_text`](extension::read_text), [`sync_folder_of`](extension::sync_folder_of) |
 /// | run in the simulator | [`record_caught_panic`](extension::record_caught_panic), [`check_real_files_allowed`](extension::check_real_files_allowed) |
 pub mod extension {
@@ -397,7 +398,9 @@ pub mod extension {
 
     pub use crate::base::caught_panic::record_caught_panic;
     pub use crate::base::text::{printable, read as read_text, sync_folder_of, zero_warnings};
+    pub use crate::call::following::{StreamRequest, send_until};
     pub use crate::call::request::RequestExt;
+    pub use crate::call::stream_call::StreamCallExt;
     pub use crate::health::condition::ConditionExt;
     pub use crate::health::outage::Grace;
     pub use crate::health::part::{Backup, Command, Part, PartStatus, Parts};

@@ -21,11 +21,13 @@ pub(super) fn expand(service: &Service) -> TokenStream {
         calls.iter().filter(|call| is_wanted(call)).map(|call| method(root, call)).collect()
     };
     let unary = methods(Call::is_unary);
-    let direct = methods(|call| !call.is_unary());
+    let one_way = methods(|call| call.is_one_way);
     let streaming = methods(|call| call.wire.is_streaming());
 
     let routed = service.routed_generics();
     let (routed, ..) = routed.split_for_impl();
+    let stream_routed = service.generics_with(&quote!(StreamRoute));
+    let (stream_routed, ..) = stream_routed.split_for_impl();
     let by_view = by_view::expand(service, &client);
     quote! {
         #[doc = #doc]
@@ -35,9 +37,9 @@ pub(super) fn expand(service: &Service) -> TokenStream {
         #[allow(dead_code, private_bounds)]
         impl #routed #client<__C> #bounds { #unary }
         #[allow(dead_code)]
-        impl #parameters #client<#root::Client<#called>> #bounds { #direct }
-        #[allow(dead_code)]
-        impl #parameters #client<#root::Balanced<#called>> #bounds { #streaming }
+        impl #parameters #client<#root::Client<#called>> #bounds { #one_way }
+        #[allow(dead_code, private_bounds)]
+        impl #stream_routed #client<__C> #bounds { #streaming }
         #by_view
     }
 }
@@ -48,14 +50,16 @@ fn method(root: &Path, call: &Call) -> TokenStream {
     let send = if call.is_one_way {
         quote!(self.0.request::<#method>(#request).wait_and_send_one_way())
     } else if call.wire.is_streaming() {
-        quote!(self.0.request::<#method>(#request).open())
+        quote!(#root::client::StreamRoute::route_stream::<#method>(&self.0, #request))
     } else {
         quote!(#root::client::Route::route_body::<#method>(&self.0, #request))
     };
 
     let output = output(root, call);
     let result = quote!(::core::result::Result<#output, #root::Status>);
-    let function = if call.is_unary() {
+    let function = if call.is_one_way {
+        quote!(#vis async fn #ident(&self, #parameter) -> #result { #send.await })
+    } else {
         // From an `async fn` that awaits a method of `Route`, the compiler cannot infer `Send` if
         // the service's type has a hidden lifetime, as `Cache<Box<dyn Disk>>` does.
         quote! {
@@ -66,8 +70,6 @@ fn method(root: &Path, call: &Call) -> TokenStream {
                 async move { #send.await }
             }
         }
-    } else {
-        quote!(#vis async fn #ident(&self, #parameter) -> #result { #send.await })
     };
 
     let doc = docs.is_empty().then(|| format!("Calls `{ident}`.")).into_iter();

@@ -11,7 +11,7 @@ use crate::call::outbound::OutboundRequest;
 use crate::call::reply::{Reply, receive};
 use crate::call::request::Request;
 use crate::call::request_body::{Envelope, RequestBody, packed};
-use crate::call::route::Route;
+use crate::call::route::{Route, StreamRoute};
 use crate::call::source::Source;
 use crate::call::stream_call::{self, StreamCall};
 use crate::call::target::Target;
@@ -289,6 +289,15 @@ impl<S: Service> Route for Client<S> {
         S: Handler<M>,
     {
         self.call_method::<M>(body)
+    }
+}
+
+impl<S: Service> StreamRoute for Client<S> {
+    async fn route_stream<M: Streaming>(&self, body: &M::Request) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        self.request::<M>(body).open().await
     }
 }
 

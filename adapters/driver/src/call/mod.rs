@@ -9,6 +9,7 @@ pub(crate) mod balanced;
 pub(crate) mod by_view;
 pub(crate) mod client;
 pub(crate) mod fan_out;
+pub(crate) mod following;
 pub(crate) mod group;
 mod intercepted;
 mod local;

@@ -52,7 +52,7 @@ use crate::serve::service::{Handler, StreamHandler};
 /// Each attempt of a call, and each call of a fan-out, carries all the headers and attachments.
 #[must_use = "nothing is sent before the last step, such as `send`"]
 pub struct Request<'a, C, M: Method> {
-    client: &'a C,
+    pub(super) client: &'a C,
     pub(super) body: RequestBody<'a, M>,
     pub(super) envelope: Envelope,
 }

@@ -1,12 +1,13 @@
-//! [`Route`]: a client that makes unary calls.
+//! [`Route`] and [`StreamRoute`]: clients that make unary calls, and open streams.
 
 use chinwag_core::rpc::Status;
 
 use crate::call::options::CallOptions;
 use crate::call::reply::Reply;
 use crate::call::request::Request;
-use crate::message::method::{Method, Received};
-use crate::serve::service::{Handler, Service};
+use crate::call::stream_call::StreamCall;
+use crate::message::method::{Method, Received, Streaming};
+use crate::serve::service::{Handler, Service, StreamHandler};
 
 /// A client that takes each unary call to one member: a [`Client`](crate::Client), a
 /// [`Balanced`](crate::Balanced), or an extension's client, such as that of a slot.
@@ -47,4 +48,19 @@ pub trait Route: Sized + Sync {
     {
         async move { Ok(Request::<Self, M>::new(self, body).send().await?.body) }
     }
+}
+
+/// A [`Route`] that also opens streaming calls. The client that `#[service]` generates has those
+/// calls if it wraps one.
+pub trait StreamRoute: Route {
+    /// Chooses a member, and opens a call with `body` and the client's headers there.
+    ///
+    /// # Errors
+    /// A status that says why the call could not be opened.
+    fn route_stream<M: Streaming>(
+        &self,
+        body: &M::Request,
+    ) -> impl Future<Output = Result<StreamCall<M>, Status>> + Send
+    where
+        Self::Service: StreamHandler<M>;
 }

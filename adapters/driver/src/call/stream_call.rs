@@ -22,6 +22,7 @@ use crate::call::remote::Streams;
 use crate::call::reply::Reply;
 use crate::call::subscription::Subscription;
 use crate::call::target::Target;
+use crate::life::node_runtime::{JoinHandle, NodeRuntime};
 use crate::link::call::Call;
 use crate::link::local::{LocalCall, LocalEnd};
 use crate::link::replaced::Replaced;
@@ -110,15 +111,63 @@ impl<M: Streaming> StreamCall<M> {
     }
 
     /// Enables failover: if the member refuses the call before a handler runs, the call continues
-    /// as the new call that `reopen` returns. Use it only if the caller sends no chunks, because
-    /// they would be lost.
+    /// as the new call that `reopen` returns.
     pub(super) fn when_refused(
         self,
         reopen: impl FnOnce(Status) -> Reopening<M> + Send + 'static,
     ) -> Self {
+        self.reopen_when(is_refusal, reopen)
+    }
+}
+
+/// The methods of a [`StreamCall`] that only extensions need.
+pub trait StreamCallExt: Sized {
+    /// Enables failover: if the call fails before its first chunk, with a status for which
+    /// `is_refusal` holds, it continues as the new call that `reopen` returns. Use it only if the
+    /// caller sends no chunks, because they would be lost.
+    #[must_use]
+    fn reopen_when(
+        self,
+        is_refusal: fn(&Status) -> bool,
+        reopen: impl FnOnce(Status) -> BoxFuture<Result<Self, Status>> + Send + 'static,
+    ) -> Self;
+
+    /// Cancels the call with the status that `end` returns, even if its caller is not reading.
+    /// `end` runs in a task of the node, and is dropped with the call's reader.
+    #[must_use]
+    fn end_when(self, end: BoxFuture<Status>) -> Self;
+}
+
+impl<M: Streaming> StreamCallExt for StreamCall<M> {
+    fn reopen_when(
+        self,
+        is_refusal: fn(&Status) -> bool,
+        reopen: impl FnOnce(Status) -> Reopening<M> + Send + 'static,
+    ) -> Self {
         debug_assert!(!M::SHAPE.streams_in);
-        *lock(&self.reader.failover) = Failover::Ready(Box::new(reopen));
+        *lock(&self.reader.failover) = Failover::Ready(is_refusal, Box::new(reopen));
         self
+    }
+
+    fn end_when(mut self, end: BoxFuture<Status>) -> Self {
+        let call = self.reader.incoming.end().twin();
+        let runtime = NodeRuntime::new(&self.reader.answer.shared.node.tasks);
+        let task = runtime.spawn(async move {
+            let status = end.await;
+            call.cancel(status);
+        });
+
+        self.reader.canceller = Some(Canceller(task));
+        self
+    }
+}
+
+/// The task of [`StreamCallExt::end_when`]. Dropping it ends the task.
+struct Canceller(JoinHandle<()>);
+
+impl Drop for Canceller {
+    fn drop(&mut self) {
+        self.0.abort();
     }
 }
 
@@ -150,17 +199,19 @@ pub struct CallReader<M: Streaming> {
     failover: Mutex<Failover<M>>,
     /// `None` unless the call is a subscription.
     subscription: Option<Subscription>,
+    canceller: Option<Canceller>,
 }
 
 type Reopening<M> = BoxFuture<Result<StreamCall<M>, Status>>;
 
-/// The progress of reopening a balanced streaming call on another member, after the first member
-/// has refused it.
+/// The progress of reopening a streaming call on another member, after the first member has refused
+/// it.
 #[derive(Default)]
 enum Failover<M: Streaming> {
     #[default]
     None,
-    Ready(Box<dyn FnOnce(Status) -> Reopening<M> + Send>),
+    /// The test for a refusal, and the function that reopens the call after one.
+    Ready(fn(&Status) -> bool, Box<dyn FnOnce(Status) -> Reopening<M> + Send>),
     Reopening(Reopening<M>),
     /// The final error of the call, after no member accepted it.
     Failed(Status),
@@ -189,7 +240,7 @@ impl<M: Streaming> CallReader<M> {
     pub async fn reply(mut self) -> Result<Reply<M>, Status> {
         // Read until the first chunk or the end of the stream, after which the call can no longer
         // move to another member.
-        while matches!(self.failover(), Failover::Ready(_) | Failover::Reopening(_)) {
+        while matches!(self.failover(), Failover::Ready(..) | Failover::Reopening(_)) {
             self.next_with().await;
         }
         let refusal = match self.failover() {
@@ -197,7 +248,7 @@ impl<M: Streaming> CallReader<M> {
             _ => None,
         };
 
-        let Self { incoming, mut answer, subscription, .. } = self;
+        let Self { incoming, mut answer, subscription, canceller: _canceller, .. } = self;
         let deadline = incoming.deadline;
         drop(incoming);
         let parts = match refusal {
@@ -230,8 +281,8 @@ impl<M: Streaming> CallReader<M> {
         }
     }
 
-    /// Polls for the next chunk. If the member has refused a balanced call, first reopens the call
-    /// on another member.
+    /// Polls for the next chunk. If the member has refused a call with failover, first reopens the
+    /// call on another member.
     fn poll_with_failover(
         &mut self,
         cx: &mut Context<'_>,
@@ -250,7 +301,7 @@ impl<M: Streaming> CallReader<M> {
             let next = ready!(self.incoming.poll_chunk(cx));
             // Taking the state ends the failover: only the first item of a stream can be a refusal.
             match (next, mem::take(self.failover())) {
-                (Some(Err(status)), Failover::Ready(reopen)) if is_refusal(&status) => {
+                (Some(Err(status)), Failover::Ready(is_refusal, reopen)) if is_refusal(&status) => {
                     let at = self.answer.shared.node.runtime.now().mono;
                     self.answer.ended(at, &status.clone().into());
                     *self.failover() = Failover::Reopening(reopen(status));
@@ -376,7 +427,8 @@ pub(crate) fn open<M: Streaming>(
         Outgoing::new(end, answer.meter.clone(), true, M::__check_in(), M::CHUNK_LEN_MAX);
     incoming.deadline = origin;
     outgoing.deadline = origin;
-    let reader = CallReader { incoming, answer, failover: Mutex::default(), subscription };
+    let failover = Mutex::default();
+    let reader = CallReader { incoming, answer, failover, subscription, canceller: None };
     Ok(StreamCall { reader, outgoing })
 }
 

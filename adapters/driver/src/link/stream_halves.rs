@@ -166,6 +166,10 @@ impl<B: Body> Incoming<B> {
         Self { end, meter, deadline: DeadlineOrigin::Other, body: PhantomData }
     }
 
+    pub(crate) fn end(&self) -> &End {
+        &self.end
+    }
+
     /// Returns the next chunk, or `None` at the end of the stream. Dropping the future loses no
     /// chunk.
     pub async fn next(&mut self) -> Option<Result<Received<B>, Status>> {

@@ -368,6 +368,7 @@ pub trait Streaming: Method {
     ///   go to another member. The caller notices a change of the members or an added service
     ///   within a few round trips. For other changes, such as the end of a set-up, it asks the
     ///   members each second.
+    /// - when it was opened by the client of a slot, and that slot's lease is over.
     ///
     /// Chunks in flight can be lost then, and none is sent until the next subscription begins. A
     /// member that passes those checks but refuses the call, for example in an interceptor, makes

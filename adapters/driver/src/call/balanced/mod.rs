@@ -39,7 +39,7 @@ use crate::call::outbound::OutboundRequest;
 use crate::call::reply::Reply;
 use crate::call::request::Request;
 use crate::call::request_body::{Envelope, RequestBody};
-use crate::call::route::Route;
+use crate::call::route::{Route, StreamRoute};
 use crate::call::sending::Sending;
 use crate::call::source::{Encode, Source};
 use crate::call::stream_call::{self, StreamCall};
@@ -611,6 +611,15 @@ impl<S: Service> Route for Balanced<S> {
         S: Handler<M>,
     {
         self.call_method::<M>(body)
+    }
+}
+
+impl<S: Service> StreamRoute for Balanced<S> {
+    async fn route_stream<M: Streaming>(&self, body: &M::Request) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        self.request::<M>(body).open().await
     }
 }
 
