@@ -4,6 +4,7 @@ mod batches;
 mod caller;
 mod counters;
 mod elections;
+mod following;
 mod guests;
 mod hand_over;
 mod hits;

@@ -38,11 +38,11 @@ struct Pending {
 }
 
 /// The items that travel in one message.
-struct Part<'a> {
+struct Part {
     /// The receiver, or `None` if no node competes.
     peer: Option<NodeId>,
     items: Vec<Pending>,
-    retries: Retries<'a>,
+    retries: Retries,
 }
 
 /// Final results, each with the place of its item in the batch.
@@ -112,7 +112,7 @@ impl<I: Clone> Batch<I> {
     }
 
     /// Groups `items` by the node that gets their next attempt.
-    fn split<'a>(&self, items: Vec<Pending>, retries: &Retries<'a>) -> Vec<Part<'a>> {
+    fn split(&self, items: Vec<Pending>, retries: &Retries) -> Vec<Part> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for mut item in items {
             let target = self.router.target(item.slot, item.hint.take());
@@ -125,11 +125,11 @@ impl<I: Clone> Batch<I> {
     }
 
     /// Sends `part` once. Returns the final results, and the parts that are due to be sent again.
-    async fn attempt<'a, S, T, F>(
+    async fn attempt<S, T, F>(
         &self,
-        part: Part<'a>,
+        part: Part,
         send: &impl Fn(Client<S>, Vec<I>) -> F,
-    ) -> (Results<T>, Vec<Part<'a>>)
+    ) -> (Results<T>, Vec<Part>)
     where
         S: Service,
         F: Future<Output = Result<Answers<T>, Status>>,
@@ -163,7 +163,7 @@ impl<I: Clone> Batch<I> {
     }
 
     /// Gets the hints that the handler of `refuser` has not given for the refused `items`.
-    async fn add_hints(&self, refuser: NodeId, items: &mut [Pending], retries: &Retries<'_>) {
+    async fn add_hints(&self, refuser: NodeId, items: &mut [Pending], retries: &Retries) {
         let lacks_hint = |item: &Pending| item.may_redirect && item.hint.is_none();
         let lacking = items.iter().filter(|item| lacks_hint(item));
         let slots = BTreeSet::from_iter(lacking.map(|item| item.slot));

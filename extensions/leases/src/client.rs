@@ -1,21 +1,26 @@
 //! [`SlotClient`]: calls to the holder of a key.
 
+mod streams;
+
 use std::future::pending;
 use std::marker::PhantomData;
 use std::pin::pin;
 use std::time::Duration;
 
-use chinwag::client::{CallOptions, Reply, Request, Route};
+use chinwag::client::{CallOptions, Reply, Request, Route, StreamCall, StreamRoute};
 use chinwag::error::HeadersError;
-use chinwag::messages::{Message, Method, Received};
+use chinwag::extension::send_until;
+use chinwag::messages::{Message, Method, Received, Streaming};
 use chinwag::monitoring::TraceContext;
 use chinwag::protocol::time::Instant;
-use chinwag::server::Handler;
+use chinwag::server::{Handler, StreamHandler};
 use chinwag::{Client, NodeId, Service, Status};
 use futures_lite::future::or;
 use futures_util::future::maybe_done;
 
+use self::streams::Opening;
 use crate::error::NotHolder;
+use crate::moves::{self, Patience};
 use crate::retries::{Retries, has_missed_holder, is_lost, timeout_default};
 use crate::route::{Router, Target};
 use crate::shared::ended;
@@ -29,8 +34,15 @@ use crate::shared::ended;
 /// The client that `#[service]` generates wraps it: `CountersClient(slots.client(key)).add(..)`.
 /// [`by_view`](chinwag::ByView) sends a view as the request.
 ///
-/// If the holder's host is lost, calls can fail until the holder is suspected. That takes about
-/// 2 s, or 9 s with `Config::wan`.
+/// # Calls follow the lease
+///
+/// Once another node holds the slot, an open call to the former holder ends as `Unavailable`, and
+/// an idempotent one is repeated at the new holder. This does not wait for the member list: a call
+/// that has been open for an eighth of the term asks the nodes who holds its slot, and goes on
+/// asking at that interval. All calls to one node share these questions.
+///
+/// A call that cannot be repeated waits for a former holder that still answers: for 5 s, or for
+/// 1.25 terms if that is longer. So a rollout does not cut off a handler that is about to reply.
 ///
 /// If only the link from this node to the holder is cut, calls fail until that link works again.
 /// The holder keeps the slot while it reaches most voters, and no other node relays the calls.
@@ -40,8 +52,9 @@ use crate::shared::ended;
 pub struct SlotClient<S> {
     router: Router,
     slot: u32,
-    /// The time limit of a call with all its attempts. `Duration::MAX` means none.
-    timeout: Duration,
+    /// The time limit of a call with all its attempts, unless it is the default. `Duration::MAX`
+    /// means none.
+    timeout: Option<Duration>,
     /// The deadline from `until`, which outlasts a change of the options.
     deadline: Option<Instant>,
     /// The span from `traced`, which does too.
@@ -53,7 +66,7 @@ pub struct SlotClient<S> {
 
 impl<S: Service> SlotClient<S> {
     pub(crate) fn new(router: Router, slot: u32) -> Self {
-        let timeout = timeout_default(router.term());
+        let timeout = None;
         let options = CallOptions::new().without_timeout();
         Self { router, slot, timeout, deadline: None, parent: None, options, service: PhantomData }
     }
@@ -62,13 +75,13 @@ impl<S: Service> SlotClient<S> {
     /// holder to be replaced: 10 s, or 2.5 terms if that is longer.
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+        Self { timeout: Some(timeout), ..self }
     }
 
     /// Lets calls wait until a holder answers, or the caller's node ends. A deadline still applies.
     #[must_use]
     pub fn without_timeout(self) -> Self {
-        Self { timeout: Duration::MAX, options: self.options.without_timeout(), ..self }
+        Self { timeout: Some(Duration::MAX), options: self.options.without_timeout(), ..self }
     }
 
     /// Ends calls at `deadline` at the latest, including all retries: see [`CallOptions::until`].
@@ -146,11 +159,49 @@ impl<S: Service> SlotClient<S> {
         Request::new(self, body)
     }
 
+    /// Opens a streaming call at the node that holds the slot. It first asks which node that is,
+    /// which takes a round trip, and waits while the slot is vacant. If the caller sends no chunks,
+    /// and the handler returns [`NotHolder`] before its first chunk, the call is opened again.
+    ///
+    /// A [subscription](Streaming::IS_SUBSCRIPTION) ends as `Unavailable` when the lease under
+    /// which it was opened is over, even if its handler never looks at the slot. The caller notices
+    /// that within about an eighth of the term. If the holder is silent, the subscription lasts
+    /// until another node holds the slot, or the holder is gone. Open it again in a loop, which
+    /// needs no pause. The default time limit applies only to its wait for a holder.
+    ///
+    /// Any other stream has the time limit of a call, and [follows the
+    /// lease](Self#calls-follow-the-lease) like a call that cannot be repeated.
+    ///
+    /// An open stream counts as a clone of the client's [`Slots`](crate::Slots) or
+    /// [`GuestSlots`](crate::GuestSlots).
+    ///
+    /// # Errors
+    /// `Unavailable` if no holder was found in time, and otherwise as [`Client::open`].
+    pub async fn open<M: Streaming<Request = M>>(
+        &self,
+        request: &M,
+    ) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        self.route_stream::<M>(request).await
+    }
+
     /// Returns the time that a call may take if it begins now.
     fn time_limit(&self) -> Duration {
-        let deadlines = self.deadline.into_iter().chain(self.options.deadline());
-        let Some(deadline) = deadlines.min() else { return self.timeout };
-        self.timeout.min(deadline.since(self.router.runtime().now().mono))
+        let timeout = self.timeout.unwrap_or_else(|| timeout_default(self.router.term()));
+        let Some(deadline) = self.deadline() else { return timeout };
+        timeout.min(deadline.since(self.router.runtime().now().mono))
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline.into_iter().chain(self.options.deadline()).min()
+    }
+
+    /// Waits until the attempt of `M` at `peer` should end, and returns the slot's new holder.
+    async fn successor<M: Method>(&self, peer: NodeId) -> NodeId {
+        let patience = if M::IDEMPOTENT { Patience::None } else { Patience::WhileAnswered };
+        moves::successor(&self.router, peer, self.slot, patience).await
     }
 
     /// Returns the client for an attempt at `peer`, or an error if the caller has ended.
@@ -201,7 +252,13 @@ impl<S: Service> Route for SlotClient<S> {
                     question.as_mut().await;
                     pending().await
                 };
-                let status = match or(request.via(&client).send(), ask).await {
+                let mut successor = None;
+                let moved = async {
+                    let holder = self.successor::<M>(peer).await;
+                    successor = Some(holder);
+                    moves::moved(holder)
+                };
+                let status = match or(send_until(request.via(&client), moved), ask).await {
                     Ok(reply) => return Ok(reply),
                     Err(status) => status,
                 };
@@ -214,7 +271,10 @@ impl<S: Service> Route for SlotClient<S> {
                     }
                     Some(refusal) if may_redirect => hint = refusal.hint,
                     Some(_) => {}
-                    None if is_repeated::<M>(&status) => has_run |= status.may_have_run(),
+                    None if is_repeated::<M>(&status) || (M::IDEMPOTENT && successor.is_some()) => {
+                        has_run |= status.may_have_run();
+                        hint = successor;
+                    }
                     None => break status,
                 }
                 retries.note_failure(peer, status);
@@ -230,6 +290,22 @@ impl<S: Service> Route for SlotClient<S> {
 
         self.router.runtime().cooperate().await;
         Err(if has_run { failure.having_run() } else { failure })
+    }
+}
+
+impl<S: Service> StreamRoute for SlotClient<S> {
+    async fn route_stream<M: Streaming>(&self, body: &M::Request) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        let opening = Opening::<S, M>::new(self, body)?;
+        opening.run().await
+    }
+}
+
+impl<S> Clone for SlotClient<S> {
+    fn clone(&self) -> Self {
+        Self { router: self.router.clone(), options: self.options.clone(), ..*self }
     }
 }
 

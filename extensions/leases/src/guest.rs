@@ -12,6 +12,7 @@ use crate::batch::Batch;
 use crate::client::SlotClient;
 use crate::machine::Term;
 use crate::marks::Competitors;
+use crate::moves::Moves;
 use crate::route::Router;
 use crate::set::{ranked, topology};
 use crate::shared::{ended, lock};
@@ -34,6 +35,7 @@ pub(crate) struct Observer {
     pub(crate) name: String,
     count: u32,
     pub(crate) term: Term,
+    pub(crate) moves: Moves,
     /// A hash of the voters and the term.
     settings: u64,
     /// The competitors in the member list that was read last.
@@ -55,6 +57,7 @@ impl GuestSlots {
             name: name.to_owned(),
             count,
             term,
+            moves: Moves::default(),
             settings,
             ranking: Mutex::default(),
         };

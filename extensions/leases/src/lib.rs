@@ -29,12 +29,14 @@ pub mod machine;
 #[allow(unreachable_pub, reason = "the feature `fuzzing` exports it")]
 mod machine;
 mod marks;
+mod moves;
 mod needs;
 pub mod operator;
 mod peers;
 mod readiness;
 mod retries;
 mod route;
+mod search;
 mod service;
 mod set;
 mod shared;

@@ -11,8 +11,8 @@ use crate::route::Router;
 
 /// The pauses and the deadline of one call.
 #[derive(Clone)]
-pub(crate) struct Retries<'a> {
-    router: &'a Router,
+pub(crate) struct Retries {
+    router: Router,
     pub(crate) deadline: Instant,
     /// The next pause, which doubles up to `pause_max`.
     pause: Duration,
@@ -24,11 +24,11 @@ pub(crate) struct Retries<'a> {
     last: String,
 }
 
-impl<'a> Retries<'a> {
-    pub(crate) fn new(router: &'a Router, timeout: Duration) -> Self {
+impl Retries {
+    pub(crate) fn new(router: &Router, timeout: Duration) -> Self {
         let pause_max = router.term().window() / 8;
         Self {
-            router,
+            router: router.clone(),
             deadline: router.runtime().now().mono + timeout,
             pause: Duration::from_millis(1),
             pause_max,

@@ -13,11 +13,12 @@ use chinwag::{Client, NodeId, NodeRuntime, Service, Status};
 
 use crate::guest::GuestSlots;
 use crate::machine::Term;
+use crate::moves::Moves;
 use crate::service::{AskHints, Voting};
 use crate::slots::Slots;
 
 /// A caller's knowledge of the slots of one name.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Router {
     Node(Slots),
     Guest(GuestSlots),
@@ -38,10 +39,22 @@ type Hints = BTreeMap<u32, NodeId>;
 impl Router {
     /// Returns the target of the next attempt, or `None` if no node competes for `slot`.
     pub(crate) fn target(&self, slot: u32, hint: Option<NodeId>) -> Option<Target> {
-        // The voters name a holder whose host is lost until its grants have expired.
-        let hinted = hint.filter(|id| self.state_of(*id) == Some(State::Alive));
+        let hinted = self.usable(hint);
         let peer = self.own(slot).or(hinted).or_else(|| self.owners(slot, 1).pop())?;
         Some(Target { peer, may_redirect: hinted.is_none() })
+    }
+
+    /// Returns the nodes to ask whether they hold `slot`, which a node with `hint` does not. The
+    /// second owner is among them, because the member list may not show yet that the first is lost.
+    pub(crate) fn likely_holders(&self, slot: u32, hint: Option<NodeId>) -> Vec<NodeId> {
+        let named = self.own(slot).into_iter().chain(self.usable(hint));
+        named.chain(self.owners(slot, 2)).collect()
+    }
+
+    /// Returns `hint`, unless it is in doubt. The voters name a holder whose host is lost until its
+    /// grants have expired.
+    fn usable(&self, hint: Option<NodeId>) -> Option<NodeId> {
+        hint.filter(|id| self.state_of(*id) == Some(State::Alive))
     }
 
     /// Returns the hints of `refuser`, whose handler has refused `slots` without giving any.
@@ -106,6 +119,18 @@ impl Router {
         match self {
             Self::Node(slots) => slots.set().shared.client(peer),
             Self::Guest(slots) => slots.client_of(peer),
+        }
+    }
+
+    /// Returns whether the caller is a node that leaves.
+    pub(crate) fn is_leaving(&self) -> bool {
+        matches!(self, Self::Node(slots) if slots.set().shared.is_leaving())
+    }
+
+    pub(crate) fn moves(&self) -> &Moves {
+        match self {
+            Self::Node(slots) => &slots.set().moves,
+            Self::Guest(slots) => &slots.observer.moves,
         }
     }
 

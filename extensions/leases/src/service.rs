@@ -8,6 +8,7 @@ use chinwag::protocol::time::nanos;
 use chinwag::{Bytes, Code, Context, NodeId, Status, View, body, message, service};
 
 use crate::error::InheritError;
+use crate::limits::SLOTS_MAX;
 use crate::machine::{Answer, Request, Ticket, VoterList};
 use crate::readiness::NO_MAJORITY;
 use crate::set::Set;
@@ -114,6 +115,25 @@ pub(crate) struct AskHints {
     pub(crate) slots: Vec<u32>,
 }
 
+/// The question under which leases the receiver holds some slots. Guests ask it too. The reply has
+/// an entry for each slot.
+#[message(name = "holdings", reply = Vec<Holding>)]
+pub(crate) struct AskHoldings {
+    pub(crate) name: String,
+    pub(crate) count: u32,
+    pub(crate) slots: Vec<u32>,
+}
+
+/// Whether a node holds a slot.
+#[message]
+#[derive(Clone, Copy)]
+pub(crate) enum Holding {
+    /// It holds the slot under this token.
+    Held(u64),
+    /// It does not hold the slot, and may name a node that could.
+    NotHeld(Option<NodeId>),
+}
+
 /// The request for the receiver's [`Settings`].
 #[message(name = "settings", reply = Settings)]
 pub(crate) struct AskSettings;
@@ -163,6 +183,19 @@ impl Voting {
         let hint = |slot| if set.held(slot).is_some() { None } else { set.hint(slot) };
         let slots = ask.slots.iter().take(set.count as usize);
         Ok(slots.map(|slot| hint(slot.to_native())).collect())
+    }
+
+    async fn holdings(&self, ask: View<AskHoldings>) -> Vec<Holding> {
+        let Some(set) = self.set(&ask.name).filter(|set| set.count == ask.count) else {
+            return vec![Holding::NotHeld(None); ask.slots.len().min(SLOTS_MAX as usize)];
+        };
+
+        let holding = |slot| match set.held(slot) {
+            Some(ticket) => Holding::Held(ticket.token),
+            None => Holding::NotHeld(set.hint(slot)),
+        };
+        let slots = ask.slots.iter().take(set.count as usize);
+        slots.map(|slot| holding(slot.to_native())).collect()
     }
 
     async fn settings(&self, _ask: View<AskSettings>) -> Settings {

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::conflict::{self, Conflicts};
 use crate::machine::{Holder, Takeover, Term, Ticket};
 use crate::marks::{Competitors, Marks, Role};
+use crate::moves::Moves;
 use crate::needs::Needs;
 use crate::peers::Peers;
 use crate::service::{Candidacy, Inheritance, Outcome};
@@ -27,6 +28,7 @@ pub(crate) struct Set {
     pub(crate) count: u32,
     pub(crate) marks: Marks,
     pub(crate) peers: Peers,
+    pub(crate) moves: Moves,
     state: Mutex<State>,
     /// Wakes the background task that drives this set's `Holder`.
     pub(crate) task_waker: Notify,
@@ -183,10 +185,11 @@ impl Set {
 
         let marks = Marks::new(shared.settings, name, count);
         let peers = Peers::default();
+        let moves = Moves::default();
         let name = name.to_owned();
         let task_waker = Notify::new();
         let arrivals = Notify::new();
-        Arc::new(Self { shared, name, count, marks, peers, state, task_waker, arrivals })
+        Arc::new(Self { shared, name, count, marks, peers, moves, state, task_waker, arrivals })
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
