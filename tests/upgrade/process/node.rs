@@ -12,6 +12,7 @@
 //! | `read ±KEY...` | reads the keys at `Quorum`, and waits until its own replica has them |
 //! | `leave` | ends the load, and leaves the cluster |
 
+mod kept;
 mod letters;
 mod parts;
 
@@ -376,7 +377,11 @@ async fn start(args: &[String], protection: Protection) -> Outcome<Worker> {
         Secret::generate()?.write_new(&secret)?;
     }
     let storage = RedbStorage::open(folder.join(format!("{id}.redb"))).await?;
-    println!("opened {}", storage.scan(KEYSPACE, None, 1_000_000).await?.len());
+    let mut entries = 0;
+    for keyspace in [KEYSPACE, kept::KEYSPACE] {
+        entries += storage.scan(keyspace, None, 1_000_000).await?.len();
+    }
+    println!("opened {entries}");
     let (node, watch) = protection
         .builder(id.parse()?, port.parse()?, Secret::from_file(secret)?)
         .config(Config { pause_forgiven: PATIENCE / 3, ..Config::local() })
@@ -391,7 +396,7 @@ async fn start(args: &[String], protection: Protection) -> Outcome<Worker> {
     node.add_extension(Admin::default()).await?;
     let replica = StoreExtension::new(storage).replicas_at_least(3).timeout(PATIENCE);
     let store = node.add_extension(replica.exchange_interval(3 * PAUSE)).await?;
-    let parts = Arc::new(parts::Parts::start(&node, &folder, &met).await?);
+    let parts = Arc::new(parts::Parts::start(&node, &folder, &store, &met).await?);
     println!("listening {}", node.local_addr().port());
     let keyspace = store.keyspace(KEYSPACE)?;
     Ok(Worker { node, store, keyspace, parts, met, is_leaving: Arc::default() })

@@ -1,4 +1,4 @@
-//! Traffic of the registry, topics, leases and a Raft group.
+//! Traffic of the registry, topics, leases, kept slots and a Raft group.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex};
 use chinwag_leases::{Lease, Leases, NotHolder, Slots};
 use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_share::{Item, Registry, RegistryExtension, Subscription, Topics, TopicsExtension};
+use chinwag_store::Store;
 use chinwag_tokio::{Node, NodeId, Status, View, message, service};
 
+use super::kept::Shards;
 use super::{Met, Outcome, PATIENCE, PAUSE, Traffic, until};
 use crate::keys::{Add, Keys};
 
@@ -59,11 +61,12 @@ pub struct Parts {
     tokens: Mutex<BTreeMap<u32, u64>>,
     /// Whether this node has restarted, and no slot has come back to it with its state yet.
     awaits_state: Arc<AtomicBool>,
+    shards: Shards,
     group: Replicated<Keys>,
 }
 
 impl Parts {
-    pub async fn start(node: &Node, folder: &Path, met: &Met) -> Outcome<Self> {
+    pub async fn start(node: &Node, folder: &Path, store: &Store, met: &Met) -> Outcome<Self> {
         let file = folder.join(format!("{}.raft", node.id().get()));
         let awaits_state = Arc::new(AtomicBool::new(file.exists()));
         // With frequent snapshots, a replica that returns needs one from the leader.
@@ -78,6 +81,7 @@ impl Parts {
         let holders = Holders { id: node.id(), slots: slots.clone(), calls: Mutex::default() };
         node.add_service(holders)?;
         tokio::spawn(take_leases(slots.clone(), awaits_state.clone()));
+        let shards = Shards::start(node.id(), folder, &leases, store)?;
 
         Ok(Self {
             node: node.clone(),
@@ -88,6 +92,7 @@ impl Parts {
             slots,
             tokens: Mutex::default(),
             awaits_state,
+            shards,
             group: group.timeout(PATIENCE),
         })
     }
@@ -108,7 +113,10 @@ impl Parts {
     }
 
     /// Calls the holder of one slot. A slot may be vacant for a while, but its token never falls.
+    /// Also changes the kept slots.
     pub async fn call_slot(&self, round: u64) -> Outcome {
+        self.shards.change();
+
         let key = format!("{}.{}.{round}", self.node.id(), self.node.epoch());
         let client = self.slots.client::<Holders>(&key).timeout(10 * PAUSE);
         let Ok(reply) = client.call(&Holder(key.clone())).await else { return Ok(()) };
@@ -132,6 +140,7 @@ impl Parts {
     pub async fn ready(&self) -> Outcome {
         self.leases.ready().await?;
         until("a slot with its state", || !self.awaits_state.load(Ordering::Relaxed)).await?;
+        self.shards.check().await?;
         let all_ready = async {
             while !self.group.report().await.is_ok_and(|it| it.ready.len() == VOTERS.len()) {
                 tokio::time::sleep(PAUSE).await;
