@@ -1,5 +1,9 @@
 //! `cargo bench -p chinwag-benches --bench leases`: how soon the slots of a node that leaves, is
-//! killed or loses its host have new holders, in the simulator. `-- --json FILE` for every value.
+//! killed or loses its host have new holders, in the simulator. Then the rate of commits on
+//! loopback, beside the store's own puts. `-- --json FILE` for every value.
+
+#[path = "leases/commits.rs"]
+mod commits;
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -10,7 +14,7 @@ use chinwag::{Node, NodeRuntime};
 use chinwag_benches::args::Common;
 use chinwag_benches::table::{Better, Role, Table, median};
 use chinwag_leases::limits::TERM_DEFAULT;
-use chinwag_leases::{Leases, Slots};
+use chinwag_leases::{BoxError, Leases, Slots};
 use chinwag_sim::{World, check, millis, secs};
 use clap::Parser;
 
@@ -23,15 +27,40 @@ const ABOUT: &str = "Five simulated nodes with the default settings share 64 slo
     A leaver hands over 1 KiB with each slot. Each cell has 20 seeds.";
 
 #[derive(Parser)]
-#[command(about = "How soon slots have new holders")]
+#[command(about = "How soon slots have new holders, and how fast they commit")]
 struct Args {
+    /// Runs only this measurement
+    #[arg(long)]
+    only: Option<Part>,
     #[command(flatten)]
     common: Common,
 }
 
-fn main() {
-    let Args { common } = Args::parse();
-    let seeds = if common.quick || common.test { 1 } else { 20 };
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Part {
+    /// The time until slots have new holders
+    Failover,
+    /// The rate of commits
+    Commits,
+}
+
+fn main() -> Result<(), BoxError> {
+    let Args { only, common } = Args::parse();
+    let is_quick = common.quick || common.test;
+
+    let mut tables = Vec::new();
+    if only != Some(Part::Commits) {
+        tables.push(failovers(if is_quick { 1 } else { 20 }));
+    }
+    if only != Some(Part::Failover) {
+        let (rounds, time) = if is_quick { (1, millis(200)) } else { (5, secs(1)) };
+        tables.push(commits::run(rounds, time)?);
+    }
+    common.report(tables);
+    Ok(())
+}
+
+fn failovers(seeds: u64) -> Table {
     let title = "Until all slots have new holders";
     let mut table = Table::new("leases-failover", title, "ms", Better::Lower).about(ABOUT);
     let rows = [("chinwag", TERM_DEFAULT), ("chinwag, term 500 ms", millis(500))];
@@ -52,7 +81,7 @@ fn main() {
             table.add(role, row, &format!("{end}, {name}"), Vec::from_iter(time));
         }
     }
-    common.report(vec![table]);
+    table
 }
 
 async fn boot(node: Node, term: Duration) -> Result<Slots, Box<dyn Error>> {
