@@ -119,6 +119,12 @@ jobs:
         run: >
           cargo test --locked --profile whole -p chinwag-tests --test leases
           -- --include-ignored oracle::no_slot_is_held_twice oracle::continuity::
+      - name: The promise of kept slots, on fresh seeds
+        env:
+          SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}099
+        run: >
+          cargo test --locked --profile whole -p chinwag-tests --test leases keep::promise::
+          -- --include-ignored
       - name: The machines of leases, on more schedules
         env:
           LEASES_SEEDS: 5000

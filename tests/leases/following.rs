@@ -244,7 +244,7 @@ fn calls_and_subscriptions_leave_a_lost_host_before_the_member_list_does() {
         let cluster = Cluster::start(&world, Config::wan(), caller).await;
         let key = cluster.key_on(MOVER);
         let (mut hosts, _) = cluster.listen(&key).await;
-        let rooms = RoomsClient(cluster.client(&key).timeout(secs(60)));
+        let rooms = RoomsClient(cluster.client(&key));
         world.now_goes_wrong().power_off(MOVER);
         world.run_for(millis(1)).await;
 
@@ -347,7 +347,7 @@ fn a_call_that_never_reached_the_former_holder_goes_to_the_next() {
         world.now_goes_wrong().power_off(MOVER);
         world.run_for(millis(1)).await;
 
-        let rooms = RoomsClient(cluster.client(&key).timeout(secs(60)));
+        let rooms = RoomsClient(cluster.client(&key));
         let write = async { (rooms.write(key.clone(), 0).await, world.now()) };
         let ((write, at), (holder, moved_at)) = join(write, cluster.until_moved(&key)).await;
         assert_eq!(*write.expect("it is repeated"), holder);

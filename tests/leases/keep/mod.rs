@@ -9,6 +9,7 @@ mod in_store;
 mod outages;
 mod overload;
 mod programs;
+mod promise;
 mod releases;
 mod rig;
 mod rollouts;
