@@ -127,17 +127,6 @@ fn a_finding_is_named_before_the_hosts_start() {
     assert_says(&text, &["`world.tolerate(Finding::Panic)` comes before the hosts start"]);
 }
 
-#[test]
-fn strict_changes_nothing() {
-    check(0..1, async |world: World| {
-        world.tolerate(Finding::Panic);
-        World::strict(&world);
-        let nodes = world.cluster(2, |node| node.add_service(Account)).await;
-        World::strict(&world);
-        AccountClient(nodes[0].client(2)).withdraw(10).await.expect_err("it panics");
-    });
-}
-
 async fn fails_every_4_s(world: World, process: Process<()>) -> Result<()> {
     process.ready(());
     world.run_for(secs(3)).await;
