@@ -142,7 +142,7 @@ fn no_write_fails_while_the_level_can_be_met() {
     });
     let slowest = slowest.into_inner();
     println!("a write and a read take {slowest} ms at most");
-    assert!(slowest < 250, "{slowest} ms: a quarter of the timeout");
+    assert!(slowest < 300, "{slowest} ms: more than two backup requests and their disks need");
 }
 
 #[test]

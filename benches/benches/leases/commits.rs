@@ -1,5 +1,7 @@
 //! The rate of `Kept::commit`, beside that of the puts of the store which has its checkpoints.
 
+#![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it measures real time")]
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -285,6 +285,11 @@ fn a_leave_does_not_wait_for_the_notice_to_a_lost_caller() {
         Style::Call.run(nodes[1].balanced(), 0).await.expect_err("none has it");
         world.run_for(chinwag::limits::IDLE_MAX * 3 / 2).await;
         let is_apart = |node: &&Node| node.connections().iter().all(|it| it.peer != nodes[1].id());
+        // Exchanges of member tables use random connections.
+        while !nodes[2..].iter().any(|node| is_apart(&node)) {
+            assert!(world.now() < secs(300), "no idle connection has closed");
+            world.run_for(secs(1)).await;
+        }
         let server = nodes[2..].iter().find(is_apart).expect("an idle connection has closed");
 
         world.now_goes_wrong().power_off(1);

@@ -172,7 +172,7 @@ fn a_load_does_not_wait_for_other_keyspaces() {
                 let runtime = host.node.runtime();
                 host.node.spawn(async move {
                     runtime.sleep(secs(10)).await;
-                    for round in 0_u64.. {
+                    for round in 0..u64::MAX {
                         let value = round.to_le_bytes().to_vec();
                         _ = keyspace.put(runtime.id().get(), value, Consistency::None).await;
                         runtime.sleep(millis(200)).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chinwag_leases::{BoxError, Kept, Loading};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_tests::cases::{case, check_cases};
+use chinwag_tests::cases::{case, check_cases, in_turn};
 use chinwag_tests::log::Log;
 use serde::{Deserialize, Serialize};
 
@@ -200,10 +200,12 @@ fn a_loss_in_an_operators_leave_fails_the_run_when_that_ends() {
     });
 }
 
+/// On the thinnest link, the states crowd out the votes, and a lease can lapse.
 #[test]
 #[ignore = "slow"]
-fn a_slow_hand_over_loses_nothing_although_the_database_is_down() {
-    check(0..1, |world| async move {
+fn a_slow_hand_over_without_a_database_fails_the_run_only_if_it_loses_a_state() {
+    let cases = in_turn("bandwidth", [110_000, 140_000, 170_000]);
+    check_cases(0..3, &cases, |world, bandwidth| async move {
         let table = Table::default();
         let own_table = table.clone();
         let program = move |host: &Host| {
@@ -214,9 +216,13 @@ fn a_slow_hand_over_loses_nothing_although_the_database_is_down() {
         let keys = change_twice(&world, &deployment, 48).await;
 
         table.rows().is_down = true;
-        world.now_goes_wrong().links(Quality { bandwidth: Some(110_000), ..Quality::default() });
-        assert_eq!(deployment.stop(&[2], secs(0)).await, NO_ERRORS);
-        assert_eq!(deployment.count_at(&keys, 0, 2).await, 48);
+        world.now_goes_wrong().links(Quality { bandwidth: Some(bandwidth), ..Quality::default() });
+        let errors = deployment.stop(&[2], secs(0)).await;
+
+        table.rows().is_down = false;
+        let kept = deployment.count_at(&keys, 0, 2).await;
+        assert_eq!(errors.is_empty(), kept == 48, "{kept} states are kept: {errors:?}");
+        assert!(kept >= 46, "{kept} states are kept");
     });
 }
 

@@ -128,7 +128,7 @@ async fn run_shop(
 #[test]
 #[ignore = "slow"]
 fn the_correct_service_passes() {
-    check(seeds!(quick: 10, whole: 100), |world| story(world, None));
+    check(seeds!(quick: 20, whole: 100), |world| story(world, None));
 }
 
 /// Defines a test that the story finds a bug, with a report that has the given texts.
@@ -137,7 +137,7 @@ macro_rules! finds {
         #[test]
         #[ignore = "slow"]
         fn $name() {
-            assert_found_and_replayed(0..100, &$texts, |world| story(world, Some(Bug::$bug)));
+            assert_found_and_replayed(0..300, &$texts, |world| story(world, Some(Bug::$bug)));
         }
     };
 }

@@ -4,18 +4,21 @@
 //! a distant database. So the window grows while calls take hardly longer than they do without a
 //! queue, and shrinks when they queue somewhere or fail. Single calls of a healthy database differ
 //! widely, so only their average can show a queue.
+//!
+//! A node cannot tell the queue of other nodes from a database that has become slower. So it grows
+//! its window only while it adds hardly any time. Otherwise the nodes would outbid each other.
 
 use std::time::Duration;
 
 /// The least and the first limit.
 const LIMIT_MIN: usize = 4;
 
-/// The time for which a call may queue in the network or the database, and still count as quick.
+/// The time up to which a call counts as quick, even if it has queued.
 const QUEUE_TIME: Duration = Duration::from_millis(250);
 
 /// The number of calls with a slow average at the least limit that shows that the database itself
 /// has become slower.
-const STREAK_MAX: usize = 8;
+const STREAK_MAX: u32 = 8;
 
 /// The rate in kB/s at which the state of a call is expected to travel at least.
 const RATE_MIN: u64 = 100;
@@ -29,13 +32,13 @@ pub(super) struct Window {
     average: Option<Duration>,
     /// The average of calls that do not queue: the least one so far.
     base: Duration,
-    /// The number of calls in a row with a slow average at the least limit.
-    streak: usize,
+    /// The times of the latest calls, while their average is slow at the least limit.
+    streak: Vec<Duration>,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { limit: LIMIT_MIN, average: None, base: Duration::ZERO, streak: 0 }
+        Self { limit: LIMIT_MIN, average: None, base: Duration::ZERO, streak: Vec::new() }
     }
 }
 
@@ -47,7 +50,7 @@ impl Window {
     /// Returns the time after which a call with a state of `len` bytes counts as hanging.
     pub(super) fn patience(&self, len: usize) -> Duration {
         let travel_time = Duration::from_millis(len as u64 / RATE_MIN).min(TRAVEL_TIME_MAX);
-        QUEUE_TIME + self.base * 4 + travel_time
+        QUEUE_TIME + self.average.unwrap_or_default() * 4 + travel_time
     }
 
     /// Records a call that has succeeded after `time`, as one of `running` calls.
@@ -56,30 +59,26 @@ impl Window {
         self.base = if self.average.is_some() { self.base.min(average) } else { average };
         self.average = Some(average);
 
-        if average > self.base * 2 + QUEUE_TIME {
-            return self.handle_queue(average);
+        let quick_max = QUEUE_TIME.max(self.base + self.base / 16);
+        if self.limit == LIMIT_MIN && average > quick_max {
+            return self.extend_streak(time);
         }
+        self.streak.clear();
 
-        // A limit that is not used proves nothing. One step for each call doubles it per round.
-        self.streak = 0;
-        let is_quick = time <= self.base + self.base / 4 + QUEUE_TIME;
-        if is_quick && running * 2 > self.limit {
+        if average > self.base * 2 + QUEUE_TIME {
+            self.limit -= 1;
+        } else if time <= quick_max && running * 2 > self.limit {
+            // A limit that is not used proves nothing. One step for each call doubles it per round.
             self.limit += 1;
         }
     }
 
-    /// Records that calls take the time `average`, which is much longer than without a queue.
-    fn handle_queue(&mut self, average: Duration) {
-        if self.limit > LIMIT_MIN {
-            self.limit -= 1;
-            return;
-        }
-
-        // So few calls cause no queue.
-        self.streak += 1;
-        if self.streak == STREAK_MAX {
-            self.streak = 0;
-            self.base = average;
+    /// Records a call at the least limit, while calls are slow. So few calls cause no queue.
+    fn extend_streak(&mut self, time: Duration) {
+        self.streak.push(time);
+        if self.streak.len() == STREAK_MAX as usize {
+            self.base = self.streak.drain(..).sum::<Duration>() / STREAK_MAX;
+            self.average = Some(self.base);
         }
     }
 

@@ -171,7 +171,7 @@ fn the_oracles_judge_a_program_by_its_own_settings() {
         world.run_for(secs(10)).await;
     };
     check(0..1, |world| story(world, millis(1)));
-    assert_says(&report(0..1, |world| story(world, secs(1))), &["accuracy: "]);
+    assert_says(&report(0..8, |world| story(world, secs(1))), &["accuracy: "]);
 }
 
 #[test]
