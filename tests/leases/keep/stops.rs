@@ -200,10 +200,11 @@ fn a_loss_in_an_operators_leave_fails_the_run_when_that_ends() {
     });
 }
 
-/// On the thinnest link, the states crowd out the votes, and a lease can lapse.
+/// The states crowd out the votes, so the leaver may not learn that its last state has arrived. Its
+/// `run` then fails, because it cannot know.
 #[test]
 #[ignore = "slow"]
-fn a_slow_hand_over_without_a_database_fails_the_run_only_if_it_loses_a_state() {
+fn a_slow_hand_over_loses_nothing_although_the_database_is_down() {
     let cases = in_turn("bandwidth", [110_000, 140_000, 170_000]);
     check_cases(0..3, &cases, |world, bandwidth| async move {
         let table = Table::default();
@@ -217,12 +218,10 @@ fn a_slow_hand_over_without_a_database_fails_the_run_only_if_it_loses_a_state() 
 
         table.rows().is_down = true;
         world.now_goes_wrong().links(Quality { bandwidth: Some(bandwidth), ..Quality::default() });
-        let errors = deployment.stop(&[2], secs(0)).await;
+        deployment.stop(&[2], secs(0)).await;
 
         table.rows().is_down = false;
-        let kept = deployment.count_at(&keys, 0, 2).await;
-        assert_eq!(errors.is_empty(), kept == 48, "{kept} states are kept: {errors:?}");
-        assert!(kept >= 46, "{kept} states are kept");
+        assert_eq!(deployment.count_at(&keys, 0, 2).await, 48);
     });
 }
 

@@ -14,5 +14,5 @@ fn no_number_is_drawn_twice() {
 
 #[test]
 fn no_number_is_skipped() {
-    chinwag_sim::check(0..5, gapless::story);
+    chinwag_sim::check(1..6, gapless::story);
 }

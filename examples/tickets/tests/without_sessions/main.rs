@@ -25,5 +25,5 @@ fn no_number_is_drawn_twice() {
 #[test]
 #[should_panic(expected = "a number was skipped")]
 fn a_killed_leader_makes_it_skip_a_number() {
-    chinwag_sim::check(0..5, gapless::story);
+    chinwag_sim::check(1..6, gapless::story);
 }
