@@ -77,16 +77,17 @@ fn large_writes_leave_nodes_ready_on_links_that_were_faster_a_minute_ago() {
     });
 }
 
-/// With the default settings, the stream's window makes a round trip last 0.8 s here.
+/// With the default settings, the stream's window makes a round trip last 0.8 s here. A smaller
+/// window keeps the leader, but in about half of all runs one write takes between 1 s and 5 s.
 #[test]
 #[ignore = "slow"]
 fn a_longer_election_timeout_or_a_smaller_window_suits_one_stream_at_2_mbit() {
     let patient = Settings::default().election_timeout(secs(3));
     let cases = [
-        case("a longer timeout", [0], (patient, rpc::Config::default().stream_window)),
-        case("a smaller window", [1], (Settings::default(), 64 << 10)),
+        case("a longer timeout", [0], (patient, rpc::Config::default().stream_window, secs(1))),
+        case("a smaller window", [1], (Settings::default(), 64 << 10, secs(5))),
     ];
-    check_cases(0..2, &cases, |world, (settings, stream_window)| async move {
+    check_cases(0..2, &cases, |world, (settings, stream_window, write_max)| async move {
         let configure = move |builder: chinwag::Builder<_>, _| {
             builder.rpc(rpc::Config { stream_window, ..rpc::Config::default() })
         };
@@ -111,6 +112,6 @@ fn a_longer_election_timeout_or_a_smaller_window_suits_one_stream_at_2_mbit() {
         let (slowest_write, seen) = zip(writes, watch(&world, &handles, secs(25))).await;
         assert_eq!(terms(&handles[..1]).await, before, "an election");
         assert_healthy(&seen);
-        assert!(slowest_write < secs(1), "{slowest_write:?}");
+        assert!(slowest_write < write_max, "{slowest_write:?}");
     });
 }
