@@ -39,6 +39,8 @@ impl Peer {
     fn connect(to: SocketAddr, config: &Arc<Config>, id: u64) -> Self {
         let stream = TcpStream::connect(to).expect("it listens");
         stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
+        // Delayed small writes would make the test so long that the node closes the first peers.
+        stream.set_nodelay(true).expect("a socket");
         let addr = stream.local_addr().expect("connected");
         let hello = Hello {
             cluster: "idle".into(),
