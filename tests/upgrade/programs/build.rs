@@ -26,6 +26,15 @@ const FRONT_PAGES: [&str; 10] = [
 
 const TUTORIAL: &str = "docs/tutorial.md";
 
+/// The items that the worker in the guide to services leaves to its reader.
+const AUDIT_ITEMS: &str = "
+use tokio::sync::mpsc;
+
+async fn save(_lines: Vec<String>) -> std::io::Result<()> {
+    Ok(())
+}
+";
+
 /// The test that makes a program's `main` run.
 const TEST: &str = "
 #[test]
@@ -90,6 +99,7 @@ impl Output {
                 ("docs/fuzzing.md", 1) => beside_the_tutorial(&block.code),
                 // The guide shows one function of the shop, and links the whole program.
                 ("docs/service.md", 1) => read(&release.join("examples/queue/shop/program.rs")),
+                ("docs/service.md", 4) => in_function_with_node(&block.code) + AUDIT_ITEMS,
                 // It uses only rustls.
                 ("docs/troubleshooting.md", 1) => continue,
                 _ => as_doc_test(block),
