@@ -30,7 +30,7 @@ const TUTORIAL: &str = "docs/tutorial.md";
 const AUDIT_ITEMS: &str = "
 use tokio::sync::mpsc;
 
-async fn save(_lines: Vec<String>) -> std::io::Result<()> {
+async fn save(_lines: Vec<String>) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     Ok(())
 }
 ";
