@@ -292,7 +292,8 @@ fn updates(make: Make, count: u64, is_new: bool) {
 }
 
 fn frames_out(size: u64, count: u64) {
-    let (mut pair, body) = (Pair::open(), body(size));
+    let mut pair = Pair::open();
+    let body = body(size);
     for _ in 0..count {
         pair.out.clear();
         pair.dialer.try_one_way(NOW, request(&body)).expect("there is room");
@@ -301,7 +302,8 @@ fn frames_out(size: u64, count: u64) {
 }
 
 fn frames_in(size: u64, count: u64) {
-    let (mut pair, body) = (Pair::open(), body(size));
+    let mut pair = Pair::open();
+    let body = body(size);
     // Take the second frame, since the first also carries the method's name.
     pair.one_way(&body);
     let frame = pair.one_way(&body);

@@ -199,7 +199,7 @@ struct Conversation {
 }
 
 impl Conversation {
-    /// Returns a conversation whose ends have exchanged their hellos and the tokens of their records.
+    /// Returns a conversation whose ends have exchanged hellos and the tokens of their records.
     fn greeted() -> Self {
         let mut talk = Self {
             golden: Golden::open("2667ce1b/frames.txt"),

@@ -62,8 +62,8 @@ impl Streaming for TakeBackup {
 pub struct BackupTaken {
     /// The index of the last entry in the backup.
     pub index: u64,
-    /// Always `true`: a majority has confirmed that the backup holds every earlier write. The tool of
-    /// 0.2.0 reads this field.
+    /// Always `true`: a majority has confirmed that the backup holds every earlier write. The tool
+    /// of 0.2.0 reads this field.
     pub is_confirmed: bool,
 }
 

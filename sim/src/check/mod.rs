@@ -53,8 +53,8 @@
 //! `0-3h2w1`, fault 3 is halved twice and has its weaker form 1. `KINDS` are the sources of
 //! randomness that are off: `network`, `tasks`, `splits`, `nodes` and `story`.
 //!
-//! A token repeats a run only on the code that has printed it. `17.v4` is the same as `17`. A shrunk
-//! token without `.v4` is refused.
+//! A token repeats a run only on the code that has printed it. `17.v4` is the same as `17`. A
+//! shrunk token without `.v4` is refused.
 
 mod at;
 mod attacker;

@@ -158,7 +158,7 @@ pub(crate) struct FirstCopy {
     pub(crate) wrong_answers: usize,
     pub(crate) failed_calls: usize,
     pub(crate) early_leases: usize,
-    /// Those of 200 one-way events that no handler has got.
+    /// The number of one-way events, out of 200, that have reached no handler.
     pub(crate) lost_events: usize,
 }
 

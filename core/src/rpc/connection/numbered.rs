@@ -83,8 +83,8 @@ impl Connection {
         }
     }
 
-    /// Sends the token that the peer's messages wait for, if no driver will. Call it once the peer's
-    /// hello is accepted.
+    /// Sends the token that the peer's messages wait for, if no driver will. Call it once the
+    /// peer's hello is accepted.
     pub(super) fn invite_refused_messages(&mut self) {
         if self.one_ways == OneWays::Refused {
             self.name_record(NO_RECORD);
@@ -171,8 +171,8 @@ impl Connection {
     }
 
     /// Returns whether the connection and the peer have capacity now for one-way messages to
-    /// `mailbox`, whose large bodies have `large` bytes. If not, `poll_channels` returns `true` once
-    /// they have.
+    /// `mailbox`, whose large bodies have `large` bytes. If not, `poll_channels` returns `true`
+    /// once they have.
     pub(crate) fn ask_room(&mut self, mailbox: MailboxId, large: usize) -> bool {
         self.channels.ask_room(capacity!(self), mailbox, large)
     }

@@ -20,8 +20,8 @@ use crate::error::BoxError;
 use crate::shared::lock;
 use crate::warnings::{Step, Trouble};
 
-/// The handle of a running [`Saver`]. Dropping it ends the saver, and reports the loss of the changes
-/// that are neither saved nor handed over by then.
+/// The handle of a running [`Saver`]. Dropping it ends the saver, and reports the loss of the
+/// changes that are neither saved nor handed over by then.
 pub(super) struct Saving {
     task: JoinHandle<()>,
     cell: Arc<Cell>,

@@ -19,8 +19,8 @@
 //!    find no checkpoint.
 //! 5. Before a save writes parts, it deletes those of its lease's failed saves. So a lease has the
 //!    parts of at most two saves.
-//! 6. If the majority is gone, a leaving node writes its last save to the local replica, but only as
-//!    a head without parts. A head could otherwise spread without them.
+//! 6. If the majority is gone, a leaving node writes its last save to the local replica, but only
+//!    as a head without parts. A head could otherwise spread without them.
 
 mod folder;
 
