@@ -4,6 +4,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use super::backpressure::HeldRequests;
 use super::calls::Calls;
 use super::credit::Credit;
 use super::ids::{Call, Place};
@@ -25,11 +26,17 @@ pub(super) struct Inbox {
     queue: VecDeque<(Event, Credit)>,
     pub(super) mailboxes: Mailboxes,
     pub(super) readers: Readers,
+    held: HeldRequests,
 }
 
 impl Inbox {
     pub(super) fn new(mailboxes: Mailboxes) -> Self {
-        Self { queue: VecDeque::new(), mailboxes, readers: Readers::default() }
+        Self {
+            queue: VecDeque::new(),
+            mailboxes,
+            readers: Readers::default(),
+            held: HeldRequests::default(),
+        }
     }
 
     /// Returns whether no more events should be taken from the connections or from membership. Each
@@ -112,10 +119,10 @@ impl Inbox {
         }
     }
 
-    /// Returns the oldest event that no pause holds back, and gives its credit back to the peer.
+    /// Returns the oldest event that is not held back, and gives its credit back to the peer.
     #[inline]
     pub(super) fn pop(&mut self, now: Now, links: &mut Links, calls: &mut Calls) -> Option<Event> {
-        let (event, credit) = self.readers.pop_resumed().or_else(|| self.pop_queue())?;
+        let (event, credit) = self.readers.pop_resumed().or_else(|| self.pop_queue(now, links))?;
         credit.release(now, links, &mut self.mailboxes);
 
         match event {
@@ -129,15 +136,37 @@ impl Inbox {
     }
 
     #[inline]
-    fn pop_queue(&mut self) -> Option<(Event, Credit)> {
+    fn pop_queue(&mut self, now: Now, links: &mut Links) -> Option<(Event, Credit)> {
         while let Some((event, credit)) = self.queue.pop_front() {
-            match self.readers.holder_of(&event) {
-                Some(call) => self.readers.hold(call, event, credit),
-                None => return Some((event, credit)),
+            if let Some(call) = self.held.holder_of(&event, links) {
+                self.held.hold(call, event, credit);
+            } else if let Some(call) = self.readers.holder_of(&event) {
+                self.readers.hold(call, event, credit);
+            } else if !self.discard_if_unseen(now, links, &event) {
+                return Some((event, credit));
             }
         }
         self.queue.shrink_to(KEPT_MAX);
-        None
+
+        // The events after the request go through the queue, because the user may pause the call.
+        let mut backlog = self.held.pop_admitted(links)?.into_iter();
+        let request = backlog.next();
+        self.queue.extend(backlog);
+        request
+    }
+
+    /// If `event` cancels a call that is held back, discards the call and returns `true`. The user
+    /// never learns of it.
+    #[inline]
+    fn discard_if_unseen(&mut self, now: Now, links: &mut Links, event: &Event) -> bool {
+        let Event::Cancelled(call) = *event else { return false };
+        let Some(backlog) = self.held.remove(call) else { return false };
+
+        for (_, credit) in backlog {
+            credit.release(now, links, &mut self.mailboxes);
+        }
+        self.stop_reading(now, links, call);
+        true
     }
 
     /// Discards the events that a pause of `call` holds back, because the call is over.
@@ -152,6 +181,11 @@ impl Inbox {
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.queue.len()
+    }
+
+    #[cfg(test)]
+    pub(super) fn holds_no_request(&self) -> bool {
+        self.held.is_empty()
     }
 }
 

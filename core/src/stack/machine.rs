@@ -459,8 +459,9 @@ impl<C: Cryptography> Stack<C> {
     ///
     /// # Errors
     /// Nothing was sent, and no event follows. The code is `Unavailable` if `to` is this node or no
-    /// live member, or if this node [is leaving](Self::leave). The others are for requests that
-    /// exceed a limit.
+    /// live member, or if this node [is leaving](Self::leave). It is `Overloaded` if too many bytes
+    /// of calls [wait](rpc::Config::waiting_len_max) for `to`: 64 MiB by default. Then call again
+    /// after a response. The others are for requests that exceed a limit.
     pub fn call(
         &mut self,
         now: Now,
@@ -548,6 +549,9 @@ impl<C: Cryptography> Stack<C> {
 
     /// Answers the call of an [`Event::Request`], at once or at any later
     /// time.
+    ///
+    /// While more than [`answers_out_max`](rpc::Config::answers_out_max) bytes of answers wait for
+    /// a peer, the stack holds back that peer's further requests.
     ///
     /// A caller may repeat the call unless the status says that it
     /// [may have run](Status::may_have_run). So once you have acted on a request, fail it with

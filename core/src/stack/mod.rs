@@ -32,6 +32,7 @@
 //   mailboxes     the numbers of the peers' one-way messages
 //   credit        the capacity that an event holds until it is taken
 //   readers       the streams that the user reads, and their pauses
+//   backpressure  the requests of peers that do not read their answers
 //   inbox         the user's events
 //   sender        one channel of this node's one-way messages, and its link
 //   outboxes      all senders, with their flushes and losses
@@ -39,6 +40,7 @@
 //   router        passes events between the endpoint and the links
 //   machine       `Stack`
 mod admission;
+mod backpressure;
 mod calls;
 mod credit;
 mod ids;

@@ -42,7 +42,12 @@ pub(super) struct Router<C: Cryptography> {
 }
 
 impl<C: Cryptography> Router<C> {
-    pub(super) fn new(endpoint: Endpoint<C>, config: rpc::Config) -> Self {
+    pub(super) fn new(endpoint: Endpoint<C>, mut config: rpc::Config) -> Self {
+        // No task awaits a stack's calls, so nothing else limits them (`docs/protocol.md` §5.12.2).
+        if config.waiting_len_max == rpc::Config::default().waiting_len_max {
+            config.waiting_len_max = 2 * config.request_budget as usize;
+        }
+
         let nonce = endpoint.membership().new_nonce();
         Self {
             endpoint,

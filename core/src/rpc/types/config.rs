@@ -174,8 +174,11 @@ pub struct Config {
     pub response_window: u32,
 
     /// The maximum bytes of calls, and of one-way messages, that wait for capacity: at least 64
-    /// KiB. By default there is no limit, because a task that awaits a call holds its memory
-    /// anyway. Set it to shed load.
+    /// KiB. One caller may hold only as many bytes as are still free, so a lone caller gets half.
+    ///
+    /// By default a `Node` has no limit, because a task that awaits a call holds its memory anyway.
+    /// Set it to shed load. A [`Stack`](crate::stack::Stack) is one caller, and its default is
+    /// twice `request_budget`.
     pub waiting_len_max: usize,
     /// How long a call waits for capacity that may never be freed: capacity held by streams without
     /// a deadline, by requests that handlers have kept, or by the calls that it is nested in.
@@ -191,7 +194,8 @@ pub struct Config {
     pub outbound_len_max: usize,
     /// Bytes of unsent responses, and separately of received responses not yet taken, beyond which
     /// a connection uses the node's overflow budget: at least 64 KiB. Default 64 MiB. While more
-    /// are unsent, handlers with large responses are not started.
+    /// are unsent, handlers with large responses are not started, and a `Stack` holds back the
+    /// peer's requests.
     pub answers_out_max: usize,
     /// The number of pending events beyond which new requests are refused, and one-way messages and
     /// gossip are dropped: at least 16. Default 8,192: as many frames as a full read buffer holds,

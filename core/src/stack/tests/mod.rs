@@ -1,5 +1,6 @@
 //! Stacks on a network in memory, and single stacks with careless drivers.
 
+mod backpressure;
 mod calls;
 mod careless;
 mod leaving;
