@@ -114,7 +114,7 @@ impl Shop {
     /// Makes a call, a streaming call, a failing call and a one-way call to node 3.
     #[method(name = "order")]
     async fn order(&self, cx: &Context) -> Result<(), Status> {
-        let warehouse = ShopClient(cx.client(3));
+        let mut warehouse = ShopClient(cx.client(3).sender());
         warehouse.reserve().await?;
         let mut items = warehouse.list().await?;
         while items.next().await.is_some() {}

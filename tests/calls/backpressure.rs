@@ -217,7 +217,7 @@ fn s5_12_2_a_chain_that_needs_more_slots_than_there_are_is_refused() {
 fn s5_12_11_a_message_that_waits_for_the_budget_goes_soon_after_a_handler_has_ended() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
-        let client = nodes[0].client::<Worker>(2).without_timeout();
+        let mut client = nodes[0].client::<Worker>(2).without_timeout().sender();
         let note = Note(waiting(3_000).padded(250 * KIB));
         let send_four = async {
             for _ in 0..4 {

@@ -14,27 +14,28 @@ pub(crate) fn bulky(number: u64) -> Step {
 
 /// Sends the [`bulky`] messages `numbers`, and flushes.
 async fn send_all(client: &Client<Worker>, numbers: std::ops::Range<u64>) -> Result<(), Status> {
+    let mut sender = client.sender();
     for number in numbers {
-        client.send(&bulky(number)).await?;
+        sender.send(&bulky(number)).await?;
     }
-    client.flush().await
+    sender.flush().await
 }
 
 #[test]
-fn every_clone_that_lost_messages_is_told_and_the_loss_is_logged() {
+fn every_sender_that_lost_messages_is_told_and_the_loss_is_logged() {
     check(0..1, |world| async move {
         let (warnings, (nodes, _)) = (Log::warnings(), cluster_with(&world, 2, encrypted).await);
-        let first = nodes[0].client::<Worker>(2);
+        let mut first = nodes[0].client::<Worker>(2).sender();
         first.send(&Note(Plan::default())).await.expect("accepted");
         first.flush().await.expect("it has begun");
-        let clones = [first.clone(), first.clone()];
+        let mut senders = [first.sender(), first.sender()];
         nodes[1].remove_service::<Worker>();
-        for clone in &clones {
-            clone.send(&Note(Plan::default())).await.expect("accepted");
+        for sender in &senders {
+            sender.send(&Note(Plan::default())).await.expect("accepted");
         }
-        for clone in &clones {
-            clone.flush().await.expect_err("its message was refused");
-            clone.flush().await.expect("it was told");
+        for sender in &mut senders {
+            sender.flush().await.expect_err("its message was refused");
+            sender.flush().await.expect("it was told");
         }
         assert_ne!(warnings.of(1, "one-way message"), [""; 0]);
     });
@@ -91,7 +92,7 @@ fn s5_6_3_order_holds_while_connections_are_replaced() {
     check(0..1, |world| async move {
         let (authority, worker) = (Authority::new("demo", 1..=2), Worker::new(&world));
         let nodes = authority.cluster(&world, 2, worker.boot()).await;
-        let client = nodes[0].client::<Worker>(2);
+        let mut client = nodes[0].client::<Worker>(2).sender();
         for number in 0..450 {
             client.one_way(&Step(numbered(number, 250).padded(7 * KIB))).expect("accepted");
             if number % 150 == 149 {
@@ -113,7 +114,8 @@ fn s5_6_3_order_holds_while_connections_are_replaced() {
 fn a_receiver_that_leaves_finishes_every_accepted_message() {
     check(0..6, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
-        let (client, mut accepted) = (nodes[0].client::<Worker>(2), 0_u64);
+        let mut client = nodes[0].client::<Worker>(2).sender();
+        let mut accepted = 0_u64;
         let sends = async {
             while accepted < 200 && client.send(&Step(numbered(accepted, 30))).await.is_ok() {
                 accepted += 1;
@@ -137,7 +139,7 @@ fn s5_9_5_messages_queued_beyond_the_window_arrive_although_either_end_leaves() 
         [case("the sender leaves", [0, 3], true), case("the receiver leaves", [1, 2, 4, 5], false)];
     check_cases(0..6, &cases, |world, sender_leaves| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
-        let client = nodes[0].client::<Worker>(2);
+        let mut client = nodes[0].client::<Worker>(2).sender();
         call(client.clone(), Plan::default()).await.expect("it connects");
         (1..700).for_each(|number| client.one_way(&bulky(number)).expect("queued"));
         leave_and_shut_down(&nodes[usize::from(!sender_leaves)]).await;
@@ -184,7 +186,7 @@ fn a_sender_that_leaves_does_not_wait_for_a_receiver_whose_process_has_ended() {
 fn s5_6_6_a_receiver_that_dies_fails_those_who_wait_and_the_next_flush() {
     check(0..2, |world| async move {
         let (nodes, _) = cluster(&world, 3).await;
-        let client = nodes[0].client::<Worker>(2).without_timeout();
+        let mut client = nodes[0].client::<Worker>(2).without_timeout().sender();
         let step = Step(waiting(ENDLESS).padded(7 * KIB));
         (0..200).for_each(|_| client.one_way(&step).expect("accepted"));
         world.at(world.now() + secs(1)).crash(1);
@@ -207,7 +209,7 @@ fn guests_send(count: u64, configure: Configure, plan: fn() -> Plan) {
             guests.push(guest(&world, u32::from(index % 2 == 1), &nodes[1]).await);
         }
         let senders = (0..).zip(&guests).map(|(topic, guest)| {
-            let client = guest.client::<Worker>(2);
+            let mut client = guest.client::<Worker>(2).sender();
             guest.runtime().spawn(async move {
                 for number in 0..2 {
                     client.send(&Step(Plan { topic, number, ..plan() })).await?;
@@ -237,7 +239,8 @@ fn large_messages_of_many_senders_arrive_although_the_receiver_lacks_memory() {
 fn waiting_messages_go_to_the_present_instance_of_a_service() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
-        let (client, successor) = (nodes[0].client::<Worker>(2), Worker::new(&world));
+        let mut client = nodes[0].client::<Worker>(2).sender();
+        let successor = Worker::new(&world);
         for number in 0..100 {
             client.send(&Step(numbered(number, 10))).await.expect("accepted");
         }

@@ -68,7 +68,8 @@ fn a_topic_carries_as_much_as_a_stream() {
 fn assert_messages_per_round_trip(len: usize, wanted: usize) {
     check(0..1, move |world| async move {
         let (nodes, _) = far_pair(&world).await;
-        let (client, note) = (nodes[0].client::<Worker>(2), Note(Plan::default().padded(len)));
+        let mut client = nodes[0].client::<Worker>(2).sender();
+        let note = Note(Plan::default().padded(len));
         let send = async || client.send(&note).await.expect("accepted");
         let count = steps_per_round_trip(&world, 6, send).await;
         assert!(count >= wanted, "{count} messages");

@@ -255,7 +255,7 @@ fn flush_reports_that_an_interceptor_refused_a_message_for_a_long_handler() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
         nodes[1].add_interceptor(Role::Inbound, Denied(0));
-        for client in nodes.iter().map(|node| WorkerClient(node.client(2))) {
+        for mut client in nodes.iter().map(|node| WorkerClient(node.client(2).sender())) {
             client.long().await.expect("accepted");
             client.0.flush().await.expect_err("it was refused");
         }

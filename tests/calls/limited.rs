@@ -283,7 +283,7 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
             world.run_for(secs(1)).await;
             PoolClient(nodes[1].client(1)).log(0).await.expect("accepted");
 
-            let other = WorkerClient(nodes[1].client(1));
+            let mut other = WorkerClient(nodes[1].client(1).sender());
             assert!(timed(&world, other.put(&zeros(len))).await < millis(50));
             other.0.send(&Note(Plan::default())).await.expect("accepted");
             assert!(timed(&world, other.0.flush()).await < millis(50));
@@ -366,7 +366,8 @@ fn s5_12_13_calls_streams_and_messages_share_the_limit_and_none_is_refused() {
         let (nodes, _) = cluster(&world, 3).await;
         let pool = pool(3);
         nodes[0].add_service(pool.clone()).expect("added");
-        let [local, busy, modest] = [0, 1, 2].map(|host| PoolClient(nodes[host].client(1)));
+        let [mut local, mut busy, modest] =
+            [0, 1, 2].map(|host| PoolClient(nodes[host].client(1).sender()));
         for number in 0..50 {
             local.log(number).await.expect("accepted");
         }

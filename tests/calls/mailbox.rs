@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 
+use chinwag::client::OneWaySender;
 use chinwag::{Context, View, service};
 use chinwag_tests::log::Log;
 use futures_util::future::{Either, select};
@@ -9,22 +10,22 @@ use futures_util::future::{Either, select};
 use super::delivery::bulky;
 use super::*;
 
-/// Runs `story` with a client for the node itself, and again with one for its peer.
+/// Runs `story` with a sender for the node itself, and again with one for its peer.
 fn local_and_remote(
     limits: fn() -> rpc::Config,
-    story: impl AsyncFn(&World, &[Node], Client<Worker>, Worker) + Copy + Send + Sync + 'static,
+    story: impl AsyncFn(&World, &[Node], OneWaySender<Worker>, Worker) + Copy + Send + Sync + 'static,
 ) {
     for peer in [1, 2] {
         check(0..1, move |world| async move {
             let (nodes, worker) =
                 cluster_of(&world, 2, Config::lan(), move |it, _| it.rpc(limits())).await;
-            story(&world, &nodes, nodes[0].client(peer), worker).await;
+            story(&world, &nodes, nodes[0].client(peer).sender(), worker).await;
         });
     }
 }
 
 fn a_loop_loses_nothing(count: u64) {
-    local_and_remote(rpc::Config::default, async move |_, _, client, worker| {
+    local_and_remote(rpc::Config::default, async move |_, _, mut client, worker| {
         (0..count).for_each(|it| client.one_way(&Note(numbered(it, 50))).expect("accepted"));
         client.flush().await.expect("all have begun");
         worker.assert_begun(0, count);
@@ -47,7 +48,7 @@ fn ten_times_as_many_messages_begin_in_order() {
 
 #[test]
 fn s5_6_1_small_messages_do_not_overtake_large_ones() {
-    local_and_remote(small_limits, async |_, _, client, worker| {
+    local_and_remote(small_limits, async |_, _, mut client, worker| {
         let note = |number: u64| {
             let len = [0, 250 * KIB, 9 * KIB, 0, 70 * KIB][(number % 5) as usize];
             Note(numbered(number, 3_000).padded(len))
@@ -63,7 +64,7 @@ fn s5_6_1_small_messages_do_not_overtake_large_ones() {
 #[test]
 #[ignore = "slow"]
 fn s5_6_2_send_is_slowed_down_to_the_pace_of_a_serial_handler() {
-    local_and_remote(rpc::Config::default, async |_, _, client, worker| {
+    local_and_remote(rpc::Config::default, async |_, _, mut client, worker| {
         for number in 0..400 {
             let step = Step(numbered(number, 100).padded(7 * KIB));
             client.send(&step).await.expect("accepted");
@@ -82,7 +83,7 @@ fn s5_6_4_serial_handlers_take_turns_whoever_sends() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster(&world, 3).await;
         let send = async |(topic, node): (u64, &Node)| {
-            let client = node.client::<Worker>(1);
+            let mut client = node.client::<Worker>(1).sender();
             for number in 0..20 {
                 client.send(&Step(Plan { topic, ..numbered(number, 10) })).await?;
             }
@@ -96,7 +97,7 @@ fn s5_6_4_serial_handlers_take_turns_whoever_sends() {
 
 #[test]
 fn s5_6_2_a_full_queue_refuses_and_a_wait_that_ends_takes_its_message_back() {
-    local_and_remote(small_limits, async |world, _, client, worker| {
+    local_and_remote(small_limits, async |world, _, mut client, worker| {
         let step = |number| {
             let wait_ms = if number == 0 { 60_000 } else { 0 };
             Step(numbered(number, wait_ms).padded(7 * KIB))
@@ -107,8 +108,8 @@ fn s5_6_2_a_full_queue_refuses_and_a_wait_that_ends_takes_its_message_back() {
         for client in [client.clone(), client.clone().timeout(secs(1))] {
             let status = client.send(&step(9_999)).await.expect_err("nothing moves");
             assert!(status.code == Code::DeadlineExceeded && status.never_sent(), "{status}");
-            assert_eq!(client.flush().await.map_err(|it| it.code), Err(Code::DeadlineExceeded));
         }
+        assert_eq!(client.flush().await.map_err(|it| it.code), Err(Code::DeadlineExceeded));
         assert!(client.send(&step(9_999)).now_or_never().is_none(), "it waits, and is dropped");
         // A future that is polled once holds up nobody, and has sent nothing.
         let (held, next) = (step(accepted + 1), step(accepted));
@@ -117,18 +118,20 @@ fn s5_6_2_a_full_queue_refuses_and_a_wait_that_ends_takes_its_message_back() {
         client.clone().without_timeout().send(&next).await.expect("room comes");
         world.run_for(secs(10)).await;
         worker.assert_begun(0, accepted + 1);
-        assert_eq!((held.await, client.flush().await), (Ok(()), Ok(())));
+        assert_eq!(held.await, Ok(()));
+        assert_eq!(client.flush().await, Ok(()));
         worker.assert_begun(0, accepted + 2);
     });
 }
 
 #[test]
 fn s5_6_6_flush_reports_what_did_not_begin() {
-    local_and_remote(rpc::Config::default, async |world, nodes, client, worker| {
+    local_and_remote(rpc::Config::default, async |world, nodes, mut client, worker| {
         // The second message waits for the first one, and then finds no service.
+        let of_sender = client.clone();
         let lose_one = async |number| {
-            client.one_way(&Step(numbered(number, 3_000))).expect("accepted");
-            client.one_way(&Step(numbered(9, 0))).expect("accepted");
+            of_sender.one_way(&Step(numbered(number, 3_000))).expect("accepted");
+            of_sender.one_way(&Step(numbered(9, 0))).expect("accepted");
             world.run_for(secs(1)).await;
             nodes.iter().for_each(|node| assert!(node.remove_service::<Worker>()));
         };
@@ -142,8 +145,7 @@ fn s5_6_6_flush_reports_what_did_not_begin() {
         nodes.iter().try_for_each(worker.boot()).expect("added");
         lose_one(1).await;
         world.run_for(secs(10)).await;
-        let fresh = nodes[0].client::<Worker>(client.peer());
-        assert!(fresh.flush().await.is_err(), "any client learns of it, also later");
+        assert!(client.flush().await.is_err(), "it learns of a loss however late it asks");
     });
 }
 
@@ -189,7 +191,7 @@ fn s5_6_5_a_pipeline_within_one_node_stalls_once() {
 #[test]
 #[ignore = "slow"]
 fn s5_6_1_the_sends_of_one_client_that_wait_together_keep_their_order() {
-    local_and_remote(rpc::Config::default, async |_, _, client, worker| {
+    local_and_remote(rpc::Config::default, async |_, _, mut client, worker| {
         let step = |number| Step(numbered(number, 1).padded(4 * KIB));
         let steps: Vec<Step> = (0..400).map(step).collect();
         assert_all_ok(join_all(steps.iter().map(|step| client.send(step))).await);
@@ -203,7 +205,8 @@ fn s5_6_1_the_sends_of_one_client_that_wait_together_keep_their_order() {
 fn a_send_that_loses_a_race_has_sent_nothing() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
-        let (client, mut number, mut lost_races) = (nodes[0].client::<Worker>(2), 0, 0);
+        let mut client = nodes[0].client::<Worker>(2).sender();
+        let (mut number, mut lost_races) = (0, 0);
         while number < 300 {
             let (message, tick) = (bulky(number), nodes[0].sleep(millis(3)));
             let mut send = pin!(client.send(&message));
@@ -235,7 +238,7 @@ fn dropped_sends_that_waited_send_nothing_and_free_their_place() {
     const MANY: u64 = 16_000;
     check(0..1, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
-        let client = nodes[0].client::<Worker>(2);
+        let mut client = nodes[0].client::<Worker>(2).sender();
         client.send(&Step(waiting(2_000))).await.expect("accepted");
         let sends = (1..=MANY).map(|number| {
             let (client, runtime) = (client.clone(), nodes[0].runtime());
@@ -312,7 +315,8 @@ fn a_slow_service_with_its_own_mailbox_delays_no_other_service() {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
         nodes[1].add_service(Actor(worker.clone())).expect("added");
         for node in &nodes {
-            let (actor, other) = (node.client::<Actor>(2), node.client::<Worker>(2));
+            let actor = node.client::<Actor>(2);
+            let mut other = node.client::<Worker>(2).sender();
             let start = world.now();
             for _ in 0..60 {
                 actor.send(&Step(Plan { topic: 1, ..waiting(1_000) })).await.expect("accepted");

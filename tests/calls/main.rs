@@ -10,6 +10,7 @@ mod choosing;
 mod delivery;
 mod distance;
 mod failures;
+mod flushes;
 mod head_of_line;
 mod healthy;
 mod keeping;

@@ -67,8 +67,9 @@ fn only_the_methods_that_need_a_condition_are_refused_after_five_seconds() {
         for shop in &shops {
             assert_refused_for(shop.buy().await, "bank is waiting: it is closed");
             assert_refused_for(shop.bills().await.expect("sent").reply().await, "bank");
-            shop.tip().await.expect("it is accepted");
-            shop.0.flush().await.expect_err("the loss is reported");
+            let mut sender = ShopClient(shop.0.sender());
+            sender.tip().await.expect("it is accepted");
+            sender.0.flush().await.expect_err("the loss is reported");
             shop.price().await.expect("it needs no bank");
         }
 

@@ -25,7 +25,7 @@ struct Post(Arc<AtomicUsize>);
 impl Post {
     #[method(name = "order")]
     async fn order(&self, cx: &Context, to: u64) -> Result<(), Status> {
-        let client = cx.client::<Self>(to);
+        let mut client = cx.client::<Self>(to).sender();
         client.one_way(&Mail)?;
         client.request::<Mail>(&Mail).send_one_way()?;
         client.send(&Mail).await?;
@@ -77,7 +77,7 @@ fn s5_6_a_message_outlasts_the_deadline_of_the_handler_that_sent_it() {
 #[test]
 fn s5_6_queued_messages_outlast_the_timeout_of_their_client() {
     to_each_node(async |world, node, to, post| {
-        let hasty = node.client::<Post>(to).timeout(secs(10));
+        let mut hasty = node.client::<Post>(to).timeout(secs(10)).sender();
         for _ in 0..20 {
             hasty.one_way(&Parcel).expect("queued");
         }
@@ -118,7 +118,7 @@ fn s5_6_an_interceptor_of_the_sender_gives_a_message_no_deadline() {
 fn s5_6_3_the_error_of_a_handler_is_a_warning_once_a_minute() {
     to_each_node(async |world, node, to, _| {
         let log = Log::warnings();
-        let client = PostClient(node.client(to));
+        let mut client = PostClient(node.client(to).sender());
 
         for wait_ms in [0, 0, 100] {
             client.bounce(wait_ms).await.expect("accepted");

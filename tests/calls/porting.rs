@@ -170,7 +170,7 @@ fn a_higher_message_len_max_needs_no_other_setting() {
             let boot = |node: &Node| node.add_service(Desk);
             let nodes = world.cluster_with(2, Config::lan(), configure, boot).await;
             let body = Raw::from(vec![0; message_len_max as usize]);
-            for desk in [1, 2].map(|id| DeskClient(nodes[0].client(id))) {
+            for mut desk in [1, 2].map(|id| DeskClient(nodes[0].client(id).sender())) {
                 assert_eq!(desk.echo(&body).await.expect("answered").len(), body.0.len());
                 desk.file(&body).await.expect("accepted");
                 desk.0.flush().await.expect("handled");

@@ -174,7 +174,7 @@ fn a_stream_carries_them_also_after_a_refusal() {
 fn a_one_way_message_that_waits_carries_them() {
     check(0..1, |world| async move {
         let (nodes, mirror) = mirrors(&world, 2, &[2]).await;
-        let client = nodes[0].client::<Mirror>(2);
+        let mut client = nodes[0].client::<Mirror>(2).sender();
         loaded(client.request::<Note>(&Note)).wait_and_send_one_way().await.expect("accepted");
         client.flush().await.expect("its handler has begun");
         assert_eq!(mirror.begun(), [2]);

@@ -162,7 +162,7 @@ fn shifted(parcel: &Parcel, shift: usize) -> View<Parcel> {
 
 async fn drawn_views_arrive_equal(world: World, configure: Configure) {
     let (nodes, post) = Post::start(&world, configure).await;
-    let client = PostClient(nodes[0].client(2).timeout(FAR));
+    let mut client = PostClient(nodes[0].client(2).timeout(FAR).sender());
     let route = Parcel::padded(0, &[2, 3], 0);
     let mut mirror = client.mirror(&route).await.expect("opened");
     let mut rng = Rng::new(world.seed());
@@ -180,7 +180,8 @@ async fn drawn_views_arrive_equal(world: World, configure: Configure) {
         let mirrored = mirror.next().await.expect("a chunk").expect("returned");
         client.by_view().deliver(&view).await.expect("accepted");
         client.0.flush().await.expect("begun");
-        nodes[1].client::<Post>(3).flush().await.expect("begun");
+        let has_arrived = async || !post.arrived.lock().expect("no panic").is_empty();
+        until(&world, world.now() + FAR, millis(10), "it is forwarded", has_arrived).await;
         let [delivered] = post.take().try_into().expect("one has arrived");
 
         for arrived in [echoed, mirrored, delivered] {

@@ -2,7 +2,7 @@
 
 use chinwag::error::ConnectError;
 use chinwag::monitoring::Health;
-use chinwag::{Config, Guest, Node};
+use chinwag::{Config, Guest, Node, Timestamp};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::keys::secret;
 use chinwag_tests::life::desk::PeerClient;
@@ -133,4 +133,17 @@ async fn outsider(world: &World, first: &Node, seed: Option<&str>) -> Node {
     let listen = (first.local_addr().ip(), 8_000).into();
     let builder = Node::builder(9, listen).cluster(Config::lan().cluster).secret(secret(0));
     builder.seeds(seed).start_on(world.runtime(0)).await.expect("it starts")
+}
+
+#[test]
+fn the_coarse_clock_of_a_guest_keeps_time() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 1).await;
+        let guest = guest(&world, 0, vec![nodes[0].advertised_addr().to_string()]).await;
+
+        // A message from a member would advance the clock too.
+        nodes[0].shutdown().await;
+        world.run_for(secs(60)).await;
+        assert!(guest.clock().now_coarse() >= Timestamp::at(guest.now().wall));
+    });
 }

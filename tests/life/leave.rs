@@ -86,7 +86,7 @@ fn an_accepted_message_sends_one_to_its_own_node_which_writes_and_publishes() {
         let [stayer, leaver] = [0, 2].map(|host| parts.get(host).expect("it runs"));
         let mut orders = stayer.topics.subscribe::<u64>("orders").await.expect("subscribed");
         nodes[2].add_service(Forwarder(leaver)).expect("added");
-        let forwarder = nodes[0].client::<Forwarder>(3);
+        let mut forwarder = nodes[0].client::<Forwarder>(3).sender();
         forwarder.send(&Order { is_forwarded: false }).await.expect("accepted");
         forwarder.flush().await.expect("its handler has begun");
         assert!(time_of_leave(&world, &nodes[2]).await < secs(12));

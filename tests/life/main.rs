@@ -1,6 +1,7 @@
 //! The life cycle that a node shares with all its extensions: readiness, the leave, and the end.
 
 mod auto_traits;
+mod blocking;
 mod causality;
 mod cluster;
 mod cut_work;
@@ -14,6 +15,7 @@ mod late_guards;
 mod leave;
 mod member_faults;
 mod monitoring;
+mod outages;
 mod own_work;
 mod raised_settings;
 mod readiness;

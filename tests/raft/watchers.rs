@@ -2,11 +2,12 @@
 
 use chinwag_openraft::{Replicated, Settings, Watcher};
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::reports::assert_says;
 use futures_lite::future::or;
 use futures_util::future::{join, join_all};
 
-use crate::group::{Group, VOTERS, id};
+use crate::group::{Group, VOTERS, host, id};
 use crate::machine::{Map, put};
 
 async fn next(watcher: &mut Watcher<Map>) -> Option<String> {
@@ -127,5 +128,66 @@ fn a_watch_ends_when_its_replica_stops_is_removed_or_loses_its_node() {
             node.shutdown().await;
         };
         assert_says(&join(end(leader), shut_down).await.0, &["no running replica"]);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_fresh_watch_fails_while_its_replica_is_cut_off_and_works_again_afterwards() {
+    let cases = [case("a follower", [0], 1), case("the leader", [1], 0), case("a learner", [2], 3)];
+    check_cases(0..3, &cases, |world, role| async move {
+        let group = Group::start(&world, 4, Settings::default().learner(true)).await;
+        let [leader, follower, other] = group.hosts().await;
+        let host = [leader, follower, other, 3][role];
+        let mut plain = group.on(host).watch();
+        let mut fresh = group.on(host).watch();
+        assert_eq!(next(&mut plain).await, None);
+        assert_eq!(fresh.next_fresh("a".into()).await, Ok(None));
+
+        let rest = (0..4).filter(|other| *other != host);
+        world.now_goes_wrong().lasting(secs(20)).partition([host], rest);
+        let cut_at = world.now();
+        let status = fresh.next_fresh("a".into()).await.expect_err("it is cut off");
+        assert_says(&status.message, &["hears no leader"]);
+        assert!((secs(3)..secs(6)).contains(&(world.now() - cut_at)), "{:?}", world.now() - cut_at);
+        assert_silent(&world, &mut plain).await;
+
+        // No change follows, and yet the watcher learns that it is fresh again.
+        let mut failures = 0;
+        while fresh.next_fresh("a".into()).await.is_err() {
+            failures += 1;
+        }
+        assert!((secs(20)..secs(30)).contains(&(world.now() - cut_at)));
+        assert!((10..25).contains(&failures), "{failures}");
+
+        let writer = group.on(other);
+        let write = write_all(&writer, 0..1);
+        assert_eq!(join(fresh.next_fresh("a".into()), write).await.0, Ok(Some("0".into())));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn neither_an_idle_minute_nor_an_election_fails_a_fresh_watch() {
+    let cases =
+        [case("three voters", [0, 1, 2], &VOTERS[..]), case("one voter", [3], &VOTERS[..1])];
+    check_cases(0..4, &cases, |world, voters| async move {
+        let group = Group::with_voters(&world, voters.len(), voters, Settings::default()).await;
+        let leader = host(group.on(0).report().await.expect("a leader").leader);
+        let replica = group.on(if voters.len() > 1 { (leader + 1) % 3 } else { leader });
+        replica.catch_up().await.expect("it has a leader");
+        world.run_for(secs(1)).await;
+        let mut watcher = replica.watch();
+        assert_eq!(watcher.next_fresh("a".into()).await, Ok(None));
+
+        let later = async {
+            world.run_for(secs(60)).await;
+            if voters.len() > 1 {
+                world.now_goes_wrong().power_off(leader);
+                world.run_for(secs(10)).await;
+            }
+            write_all(&replica, 0..1).await;
+        };
+        assert_eq!(join(watcher.next_fresh("a".into()), later).await.0, Ok(Some("0".into())));
     });
 }

@@ -167,7 +167,7 @@ fn a_condition_that_has_failed_during_the_copy_refuses_events() {
         condition.set_grace(Grace::OneWay);
         nodes[1].add_service(Lookup(store.keyspace("k").expect("a name"))).expect("added");
 
-        let client = LookupClient(nodes[0].client(2));
+        let mut client = LookupClient(nodes[0].client(2).sender());
         client.note(&1).await.expect("it is queued");
         client.0.flush().await.expect("it is admitted");
 

@@ -270,6 +270,7 @@ pub mod client {
 
     pub use crate::call::by_view::ViewSender;
     pub use crate::call::fan_out::{Answer, Calls, FanOut};
+    pub use crate::call::one_way::sender::OneWaySender;
     pub use crate::call::options::CallOptions;
     pub use crate::call::reply::Reply;
     pub use crate::call::request::Request;

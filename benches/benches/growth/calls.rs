@@ -171,10 +171,11 @@ pub(crate) async fn send_at_once(trial: &Trial) -> Outcome {
 }
 
 async fn send_notes(client: ServerClient, numbers: Vec<u64>) -> Outcome<()> {
+    let mut sender = client.0.sender();
     for number in numbers {
-        client.0.send(&Note(number)).await?;
+        sender.send(&Note(number)).await?;
     }
-    Ok(client.0.flush().await?)
+    Ok(sender.flush().await?)
 }
 
 /// A recorder that only counts the samples of histograms.

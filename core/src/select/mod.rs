@@ -148,8 +148,8 @@ pub enum SelectError {
     #[error("no quorum: the cluster, group or local data centre has no live member")]
     NoMembers,
     /// A quorum level has picked nobody, but the node may only have lost touch with the others. It
-    /// is joining, is cut off, or has lost its last member by silence. A [`NodeSelector`] never
-    /// returns this error.
+    /// is joining, is cut off, or has lost its last member by silence. `All` fails too, until the
+    /// node has first joined. A [`NodeSelector`] never returns this error.
     #[error("no quorum: no member answers this node, so it is no majority by itself")]
     NoContact,
 }

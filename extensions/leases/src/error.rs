@@ -144,16 +144,16 @@ impl From<CommitError> for Status {
             CommitError::NotHolder(error) => error.into(),
             CommitError::NoCheckpoints => Self::never_ran(Code::Internal, error.to_string()),
             CommitError::Unconfirmed(_) => {
-                Self::new(Code::Unavailable, error.to_string()).having_run()
+                Self::new(Code::Unavailable, error.to_string()).having_run().in_outage()
             }
         }
     }
 }
 
 /// Implements `From<_> for Status` and a `Debug` that prints the message, so that `?` works well on
-/// these errors in a handler and in `main`.
+/// these errors in a handler and in `main`. The pattern after a type matches its outages.
 macro_rules! returnable {
-    ($($error:ty),*) => {$(
+    ($($error:ty $(: $outage:pat)?),* $(,)?) => {$(
         impl fmt::Debug for $error {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 fmt::Display::fmt(self, f)
@@ -162,10 +162,17 @@ macro_rules! returnable {
 
         impl From<$error> for Status {
             fn from(error: $error) -> Self {
+                $(if matches!(error, $outage) {
+                    return Self::from_error(error).in_outage();
+                })?
                 Self::from_error(error)
             }
         }
     )*};
 }
 
-returnable!(LeasesError, HandOverError, InheritError);
+returnable!(
+    LeasesError: LeasesError::Leaving,
+    HandOverError: HandOverError::NoSuccessor | HandOverError::Lapsed | HandOverError::Failed(..),
+    InheritError,
+);

@@ -12,6 +12,7 @@ use chinwag::protocol::time::Instant;
 use chinwag::runtime::BoxFuture;
 use chinwag::{Code, NodeId, Status};
 use futures_lite::future::or;
+use tokio::task::unconstrained;
 use tracing::warn;
 
 use crate::error::HandOverError;
@@ -176,7 +177,7 @@ impl Passing {
     /// Boxes `hand_over`, so that the crates that await it do not compile it again.
     #[inline(never)]
     pub(crate) fn hand_over_boxed(self) -> BoxFuture<End> {
-        Box::pin(self.hand_over())
+        Box::pin(unconstrained(self.hand_over()))
     }
 
     /// Offers the slot until the hand-over has ended. Returns `None` if the deadline comes first.

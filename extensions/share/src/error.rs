@@ -128,9 +128,9 @@ pub enum PublishError {
 }
 
 /// Implements `From<_> for Status`, and a `Debug` that prints the error's message, because `expect`
-/// and `main` print errors with `Debug`.
+/// and `main` print errors with `Debug`. The pattern after a type matches its outages.
 macro_rules! conversions {
-    ($($error:ty),*) => {$(
+    ($($error:ty $(: $outage:pat)?),* $(,)?) => {$(
         impl fmt::Debug for $error {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 fmt::Display::fmt(self, f)
@@ -139,10 +139,19 @@ macro_rules! conversions {
 
         impl From<$error> for Status {
             fn from(error: $error) -> Self {
+                $(if matches!(error, $outage) {
+                    return Self::from_error(error).in_outage();
+                })?
                 Self::from_error(error)
             }
         }
     )*};
 }
 
-conversions!(InitError, SetError, SyncError, SubscribeError, PublishError);
+conversions!(
+    InitError,
+    SetError: SetError::Closed,
+    SyncError: SyncError::TimedOut { .. } | SyncError::Closed,
+    SubscribeError: SubscribeError::Closed,
+    PublishError: PublishError::Closed,
+);

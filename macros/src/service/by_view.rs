@@ -13,12 +13,15 @@ use super::request::Request;
 pub(super) fn expand(service: &Service, client: &Ident) -> TokenStream {
     let Service { root, vis, calls, called: (called, generics), .. } = service;
     let calls = calls.iter().filter(|call| !matches!(call.request, Request::Absent));
-    let methods = |is_wanted: fn(&Call) -> bool| -> TokenStream {
-        calls.clone().filter(|call| is_wanted(call)).map(|call| method(root, call)).collect()
+    let methods = |is_wanted: fn(&Call) -> bool, client: TokenStream| -> TokenStream {
+        let wanted = calls.clone().filter(|call| is_wanted(call));
+        wanted.map(|call| method(root, call, &client)).collect()
     };
-    let unary = methods(Call::is_unary);
-    let one_way = methods(|call| call.is_one_way);
-    let streaming = methods(|call| call.wire.is_streaming());
+    let unary = methods(Call::is_unary, quote!(self.0));
+    let one_way = methods(|call| call.is_one_way, quote!(self.0));
+    let streaming = methods(|call| call.wire.is_streaming(), quote!(self.0));
+    // Only the requests of a sender's client have these last steps.
+    let of_sender = methods(|call| !call.is_unary(), quote!(&**self.0));
 
     let (parameters, _, bounds) = generics.split_for_impl();
     let routed = service.routed_generics();
@@ -39,14 +42,15 @@ pub(super) fn expand(service: &Service, client: &Ident) -> TokenStream {
             impl #routed __ByView<&__C> #bounds { #unary }
             impl #parameters __ByView<&#root::Client<#called>> #bounds { #one_way #streaming }
             impl #parameters __ByView<&#root::Balanced<#called>> #bounds { #streaming }
+            impl #parameters __ByView<&#root::client::OneWaySender<#called>> #bounds { #of_sender }
         };
     }
 }
 
 /// The method is generic, so that it also compiles for a request that has no view, such as `Json`.
-fn method(root: &Path, call: &Call) -> TokenStream {
+fn method(root: &Path, call: &Call, client: &TokenStream) -> TokenStream {
     let Call { ident, vis, conditions, method, .. } = call;
-    let request = quote!(#root::ByView::by_view(self.0).request::<#method>(__request));
+    let request = quote!(#root::ByView::by_view(#client).request::<#method>(__request));
     let send = if call.is_one_way {
         quote!(#request.wait_and_send_one_way().await)
     } else if call.wire.is_streaming() {

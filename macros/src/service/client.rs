@@ -38,6 +38,8 @@ pub(super) fn expand(service: &Service) -> TokenStream {
         impl #routed #client<__C> #bounds { #unary }
         #[allow(dead_code)]
         impl #parameters #client<#root::Client<#called>> #bounds { #one_way }
+        #[allow(dead_code)]
+        impl #parameters #client<#root::client::OneWaySender<#called>> #bounds { #one_way }
         #[allow(dead_code, private_bounds)]
         impl #stream_routed #client<__C> #bounds { #streaming }
         #by_view

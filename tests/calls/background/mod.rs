@@ -193,7 +193,7 @@ fn nested_calls_and_one_way_messages_do_not_yield() {
         let nested = pair.beside(load(), timed(&world, relay.forward(LEN))).await;
         assert!(nested < secs(1), "{nested:?}");
 
-        let worker = pair.nodes[0].client::<Worker>(2).with_options(options);
+        let mut worker = pair.nodes[0].client::<Worker>(2).with_options(options).sender();
         let send = async {
             worker.send(&Note(waiting(0).padded(LEN))).await?;
             worker.flush().await

@@ -30,8 +30,12 @@ fn assert_no_quorum(node: &Node) {
         let topology = node.group(|_| true).topology();
         assert!(node.select_on(&topology, level).expect("it does not judge").is_empty());
     }
-    for level in [Consistency::None, Consistency::All] {
-        assert!(node.select(level).expect("it is no quorum level").is_empty());
+    assert!(node.select(Consistency::None).expect("it needs nobody").is_empty());
+
+    // A node that has joined once knows who else there is.
+    match node.health() {
+        Health::Joining => assert_fails(node.select(Consistency::All), NO_CONTACT),
+        _ => assert!(node.select(Consistency::All).expect("it is no quorum level").is_empty()),
     }
 }
 

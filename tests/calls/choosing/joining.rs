@@ -1,7 +1,9 @@
-//! A call by key right after the start waits for the seeds (`docs/protocol.md` §4.8.6).
+//! A call by key waits until its node has first joined (`docs/protocol.md` §4.8.6).
 
 use std::net::SocketAddr;
 
+use chinwag::Consistency;
+use chinwag::select::SelectError;
 use chinwag_tests::cases::{case, check_cases};
 
 use super::*;
@@ -69,38 +71,112 @@ async fn start_alone(world: &World, seed: Seed) -> Node {
 }
 
 #[test]
-fn a_lone_node_serves_itself() {
-    let cases = [
-        case("no seed", [0], (Seed::None, secs(5), millis(0))),
-        case("itself", [1], (Seed::Itself, secs(5), millis(0))),
-        case("a refusing seed", [2], (Seed::Refusing, secs(5), millis(0))),
-        case("an unknown name", [3], (Seed::Unknown, secs(5), millis(0))),
-        case("a lost host", [4], (Seed::Lost, secs(5), secs(1))),
-        case("a lost host, and a short timeout", [5], (Seed::Lost, millis(400), secs(1))),
-    ];
-    check_cases(0..6, &cases, |world, (seed, timeout, wait)| async move {
+fn a_node_without_another_seed_serves_itself_at_once() {
+    let cases = [case("no seed", [0], Seed::None), case("itself", [1], Seed::Itself)];
+    check_cases(0..2, &cases, |world, seed| async move {
         let node = start_alone(&world, seed).await;
-        let client = node.balanced().timeout(timeout).by_key("key");
-        let took = timed(&world, server(&client)).await;
-        assert!(took.abs_diff(wait) < millis(100), "{took:?}");
-
-        world.run_for(secs(1)).await;
-        assert!(timed(&world, server(&client)).await < millis(1));
+        assert!(timed(&world, server(&node.balanced().by_key("key"))).await < millis(1));
+        assert!(node.select(Consistency::All).expect("it is all").is_empty());
     });
 }
 
 #[test]
-fn the_wait_for_a_lost_seed_leaves_calls_and_streams_their_whole_timeout() {
-    check(0..1, |world| async move {
-        let node = start_alone(&world, Seed::Lost).await;
-        let client = node.balanced::<Worker>().timeout(millis(400)).by_key("key");
-        let job = Job(waiting(300));
-        let calls = join_all((0..10).map(|_| client.call(&job)));
-        let stream = async { client.open(&Download(waiting(300))).await?.reply().await };
+fn a_node_that_has_never_joined_serves_no_key() {
+    let cases = [
+        case("a refusing seed", [0], Seed::Refusing),
+        case("an unknown name", [1], Seed::Unknown),
+        case("a lost host", [2], Seed::Lost),
+    ];
+    check_cases(0..3, &cases, |world, seed| async move {
+        let node = start_alone(&world, seed).await;
+        let client = node.balanced::<Worker>().by_key("key");
+        for (client, wait, code) in [
+            (client.clone().timeout(millis(400)), millis(400), Code::DeadlineExceeded),
+            (client.clone().timeout(secs(8)), secs(8), Code::DeadlineExceeded),
+            (client.without_timeout(), secs(5), Code::Unavailable),
+        ] {
+            let begun = world.now();
+            let status = server(&client).await.expect_err("it knows no owner");
+            assert!((world.now() - begun).abs_diff(wait) < millis(10));
+            assert_eq!((status.code, status.never_sent()), (code, true));
+            assert!(status.message.contains(&node.seeds()[0]), "{status}");
+        }
+        assert_eq!(node.select(Consistency::All), Err(SelectError::NoContact));
+    });
+}
 
-        let (calls, stream) = join(calls, stream).await;
-        assert_all_ok(calls);
-        stream.expect("answered");
+/// Starts a node with the worker on `host`, beside the story's own cluster.
+async fn start_with_seeds(world: &World, hosts: &[Node], host: u32, seeds: &[&str]) -> Node {
+    let own = SocketAddr::new(hosts[host as usize].local_addr().ip(), 9_000);
+    let builder = Node::builder(u64::from(host) + 11, own).cluster("other");
+    let node = builder.seeds(seeds.iter().copied()).start_on(world.runtime(host)).await;
+    let node = node.expect("it starts");
+    node.add_service(Worker::new(world)).expect("added");
+    node
+}
+
+/// Returns the member that serves each of 30 keys for `node`.
+async fn servers(node: &Node) -> Vec<Result<NodeId, Status>> {
+    join_all((0..30).map(async |key: u8| server(&node.balanced().by_key([key])).await)).await
+}
+
+#[test]
+fn a_node_that_restarts_while_dns_fails_calls_no_wrong_owner() {
+    check(0..2, |world| async move {
+        let hosts = bare(&world, 3).await;
+        world.name("seeds", 0..2);
+        let start = async |host| start_with_seeds(&world, &hosts, host, &["seeds:9000"]).await;
+        let nodes = join_all((0..3).map(start)).await;
+        nodes[0].wait_for(|view| view.live() == 3, secs(10)).await.expect("they join");
+        let owners = servers(&nodes[0]).await;
+
+        leave_and_shut_down(&nodes[2]).await;
+        world.name("seeds", []);
+        let node = start(2).await;
+        world.run_for(secs(2)).await;
+        assert!(servers(&node).await.iter().all(Result::is_err));
+
+        world.name("seeds", 0..2);
+        node.wait_for(|view| view.live() == 3, secs(60)).await.expect("it joins");
+        assert_eq!(servers(&node).await, owners);
+    });
+}
+
+#[test]
+fn a_cold_start_serves_keys_from_its_second_node_on_in_any_order_beside_a_dead_seed() {
+    let cases = [
+        case("both seeds", [0], [0, 1]),
+        case("a seed first", [1], [1, 3]),
+        case("a seed last", [2], [3, 0]),
+    ];
+    check_cases(0..3, &cases, |world, [first, second]| async move {
+        let hosts = bare(&world, 4).await;
+        let seeds = [0, 1, 2].map(|host| format!("{}:9000", hosts[host].local_addr().ip()));
+        let seeds = seeds.each_ref().map(String::as_str);
+
+        let first = start_with_seeds(&world, &hosts, first, &seeds).await;
+        let later = async {
+            world.run_for(secs(1)).await;
+            start_with_seeds(&world, &hosts, second, &seeds).await
+        };
+        let (early, second) = join(servers(&first), later).await;
+        assert_eq!(shares(early.iter().flatten().copied()).len(), 2);
+        assert_eq!(early, servers(&second).await);
+
+        // A node that has joined once goes on alone, also after it has got another seed.
+        leave_and_shut_down(&second).await;
+        first.add_seed("nowhere:9000").expect("it is valid");
+        world.run_for(secs(1)).await;
+        assert_all_ok(servers(&first).await);
+    });
+}
+
+#[test]
+fn the_wait_ends_when_the_last_other_seed_is_removed() {
+    check(0..1, |world| async move {
+        let node = start_alone(&world, Seed::Unknown).await;
+        let remove = world.run_for(secs(1)).map(|()| assert!(node.remove_seed("nowhere:9000")));
+        assert_all_ok(join(servers(&node), remove).await.0);
     });
 }
 
@@ -122,14 +198,14 @@ fn a_fixed_deadline_ends_the_wait_and_the_call_is_not_sent() {
 }
 
 #[test]
-fn calls_with_a_short_timeout_wait_for_a_far_seed() {
+fn calls_wait_for_a_far_seed() {
     check(0..2, |world| async move {
         world.regions(&[("eu", &[0]), ("us", &[1])], &[("eu", "us", millis(200))]);
         let (nodes, _) = cluster(&world, 2).await;
         leave_and_shut_down(&nodes[1]).await;
         let node = world.restart(1).await;
 
-        let client = node.balanced().timeout(millis(500));
+        let client = node.balanced().timeout(millis(1_500));
         let served = join_all((0..10).map(async |key| server(&client.by_key([key])).await)).await;
 
         node.wait_for(|view| view.live() == 2, secs(5)).await.expect("it joins");

@@ -13,6 +13,7 @@ mod joining;
 mod lacking;
 mod late_servers;
 mod notices;
+mod outages;
 mod program;
 mod retries;
 mod roles;

@@ -120,7 +120,7 @@ impl Run {
     async fn messages(&self) {
         let plan = self.plan;
         let caller = |_| {
-            let client = self.client();
+            let mut client = SinkClient(self.client().0.sender());
             async move {
                 for _ in 0..plan.rounds() {
                     client.message(&zeros(plan.len)).await?;

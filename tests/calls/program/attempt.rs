@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::Duration;
 
+use chinwag::client::OneWaySender;
 use chinwag::messages::{Method, Received};
 use chinwag::protocol::rpc::Priority;
 use chinwag::server::Handler;
-use chinwag::{Client, Context, NodeRuntime, Raw, Status};
+use chinwag::{Client, Context, NodeRuntime, Raw, Service, Status};
+use tokio::sync::Mutex;
 
 use super::body;
 use super::causes::Payload;
@@ -43,17 +45,37 @@ pub(super) struct Clients {
     runtime: NodeRuntime,
     pub(super) to: Host,
     pub(super) via: Via,
-    quick: Client<Quick>,
-    slow: Client<Slow>,
-    forward: Client<Forward>,
+    quick: Line<Quick>,
+    slow: Line<Slow>,
+    forward: Line<Forward>,
 }
 
-fn timed<S>(client: Client<S>, timeout: Timeout) -> Client<S> {
-    match timeout {
-        Timeout::Default => client,
-        Timeout::Short(time) => client.timeout(time),
-        Timeout::Long => client.timeout(Timeout::LONG),
-        Timeout::Never => client.without_timeout(),
+/// A sender, and its client. The lock is only for the flush, so that calls need none.
+struct Line<S> {
+    client: Client<S>,
+    sender: Mutex<OneWaySender<S>>,
+}
+
+impl<S> Line<S> {
+    fn new(client: &Client<S>) -> Self {
+        let sender = client.sender();
+        Self { client: sender.clone(), sender: Mutex::new(sender) }
+    }
+
+    fn timed(client: Client<S>, timeout: Timeout) -> Self {
+        Self::new(&match timeout {
+            Timeout::Default => client,
+            Timeout::Short(time) => client.timeout(time),
+            Timeout::Long => client.timeout(Timeout::LONG),
+            Timeout::Never => client.without_timeout(),
+        })
+    }
+
+    async fn flush(&self) -> Result<(), Status>
+    where
+        S: Service,
+    {
+        self.sender.try_lock().expect("one flush runs at a time").flush().await
     }
 }
 
@@ -66,9 +88,9 @@ impl Clients {
         timeout: Timeout,
     ) -> Self {
         Self {
-            quick: timed(party.client(to), timeout),
-            slow: timed(party.client(to), timeout),
-            forward: timed(party.client(to), timeout),
+            quick: Line::timed(party.client(to), timeout),
+            slow: Line::timed(party.client(to), timeout),
+            forward: Line::timed(party.client(to), timeout),
             via: Via { run, made: record.now(), timeout, parent: None },
             record: record.clone(),
             runtime: party.runtime(),
@@ -81,9 +103,9 @@ impl Clients {
         match priority {
             Priority::Normal => self,
             Priority::Background => Self {
-                quick: self.quick.background(),
-                slow: self.slow.background(),
-                forward: self.forward.background(),
+                quick: Line::new(&self.quick.client.background()),
+                slow: Line::new(&self.slow.client.background()),
+                forward: Line::new(&self.forward.client.background()),
                 ..self
             },
         }
@@ -91,9 +113,9 @@ impl Clients {
 
     pub(super) fn of_handler(cx: &Context, record: &Arc<Record>, to: Host, via: Via) -> Self {
         Self {
-            quick: timed(cx.client(id_of(to)), via.timeout),
-            slow: timed(cx.client(id_of(to)), via.timeout),
-            forward: timed(cx.client(id_of(to)), via.timeout),
+            quick: Line::timed(cx.client(id_of(to)), via.timeout),
+            slow: Line::timed(cx.client(id_of(to)), via.timeout),
+            forward: Line::timed(cx.client(id_of(to)), via.timeout),
             via,
             record: record.clone(),
             runtime: cx.runtime(),
@@ -101,11 +123,12 @@ impl Clients {
         }
     }
 
+    /// Returns new senders for the same clients.
     pub(super) fn cloned(&self) -> Self {
         Self {
-            quick: self.quick.clone(),
-            slow: self.slow.clone(),
-            forward: self.forward.clone(),
+            quick: Line::new(&self.quick.client),
+            slow: Line::new(&self.slow.client),
+            forward: Line::new(&self.forward.client),
             via: Via { made: self.record.now(), ..self.via },
             record: self.record.clone(),
             runtime: self.runtime.clone(),
@@ -140,7 +163,9 @@ impl Clients {
 
     async fn carry_out(&self, id: OpId, order: Order) -> Result<(), Status> {
         let request = &body::request(&self.record, id, order.len);
-        let Self { quick, slow, forward, .. } = self;
+        let quick = &self.quick.client;
+        let slow = &self.slow.client;
+        let forward = &self.forward.client;
         self.record.causes().send(self.via.run, id, Payload::Request);
         match order.kind {
             Kind::Call | Kind::Poll => self.call::<_, QuickCall>(quick, id, order, request).await,
@@ -158,9 +183,9 @@ impl Clients {
                     Letter::Pass => post.by::<_, ForwardPass>(forward).await,
                 }
             }
-            Kind::Flush(ServiceName::Quick) => quick.flush().await,
-            Kind::Flush(ServiceName::Slow) => slow.flush().await,
-            Kind::Flush(ServiceName::Forward) => forward.flush().await,
+            Kind::Flush(ServiceName::Quick) => self.quick.flush().await,
+            Kind::Flush(ServiceName::Slow) => self.slow.flush().await,
+            Kind::Flush(ServiceName::Forward) => self.forward.flush().await,
         }
     }
 
@@ -183,7 +208,8 @@ impl Clients {
     }
 
     async fn download(&self, id: OpId, order: Order, request: &Raw) -> Result<(), Status> {
-        let (mut call, mut read) = (self.quick.request::<QuickDownload>(request).open().await?, 0);
+        let (mut call, mut read) =
+            (self.quick.client.request::<QuickDownload>(request).open().await?, 0);
         while let Some(chunk) = call.next().await {
             body::check_part(&self.record, &chunk?, id, read, order.part_len);
             self.record.causes().receive(self.via.run, id, Payload::Chunk(read));
@@ -194,7 +220,7 @@ impl Clients {
     }
 
     async fn upload(&self, id: OpId, order: Order, request: &Raw) -> Result<(), Status> {
-        let mut call = self.quick.request::<QuickUpload>(request).open().await?;
+        let mut call = self.quick.client.request::<QuickUpload>(request).open().await?;
         for index in 0..order.chunks {
             self.record.causes().send(self.via.run, id, Payload::Chunk(index));
             call.send(&body::part(id, index, order.part_len)).await?;

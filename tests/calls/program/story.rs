@@ -2,6 +2,7 @@
 
 mod incidents;
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use futures_util::future::{Either, join, join_all, select};
 
 use super::body::LEN_MAX;
 use super::load::Load;
-use super::op::{GUEST, Host, NODES, id_of};
+use super::op::{GUEST, Host, NODES, RunId, id_of};
 use super::plan::{Burst, Dice, Plan, Rest};
 use super::record::{History, Record};
 use super::stage::Stage;
@@ -76,15 +77,19 @@ impl<S: Stage> Story<'_, S> {
         dice: &mut Dice,
         tasks: Vec<Option<Task>>,
     ) -> Result<Vec<Option<Task>>, Hang> {
+        // The first new task of a process makes the clients that its siblings share.
+        let mut firsts = BTreeMap::<RunId, Task>::new();
         let start = |(index, kept): (Host, Option<Task>)| {
             let host = index % (GUEST + 1);
             let party = self.stage.party(host).expect("everybody runs between bursts");
             let (run, runtime) = (self.record.run_on(host), party.runtime());
-            let new = || Task::new(party, self.record, run, self.plan.is_simulated);
+            let first = || Task::new(party.clone(), self.record, run, self.plan.is_simulated);
+            let new = || firsts.entry(run).or_insert_with(first).sibling(party.clone());
             let task = kept.filter(|task| task.run == run).unwrap_or_else(new);
             runtime.spawn(task.work(burst.clone(), dice.split()))
         };
         let tasks = join_all((0..).zip(tasks).map(start));
+        drop(firsts);
         let incidents = burst.incidents.iter().map(async |&(delay, incident)| {
             self.stage.sleep(delay).await;
             self.happen(incident).await

@@ -22,12 +22,22 @@ pub(super) struct Task {
     pub(super) run: RunId,
     is_timed: bool,
     kept: Vec<Clients>,
+    /// A client for each node, which all tasks of the process share.
+    shared: Arc<[Clients]>,
 }
 
 impl Task {
     /// Unless the task `is_timed`, it uses no timeout that a busy host can miss.
     pub(super) fn new(party: Party, record: &Arc<Record>, run: RunId, is_timed: bool) -> Self {
-        Self { party, record: record.clone(), run, is_timed, kept: Vec::new() }
+        let to_each = (0..NODES).map(|to| Clients::new(&party, record, run, to, Timeout::Long));
+        let shared = to_each.collect();
+        Self { party, record: record.clone(), run, is_timed, kept: Vec::new(), shared }
+    }
+
+    /// Returns another task of the same process.
+    pub(super) fn sibling(&self, party: Party) -> Self {
+        let record = self.record.clone();
+        Self { party, record, kept: Vec::new(), shared: self.shared.clone(), ..*self }
     }
 
     /// Takes some steps, and no further one once its node leaves.
@@ -50,6 +60,7 @@ impl Task {
             let other = match dice.below(4) {
                 0 => Some(self.clients(to, dice)),
                 1 => Some(kept.cloned()),
+                2 => Some(self.shared[to as usize].cloned()),
                 _ => None,
             };
             let step =

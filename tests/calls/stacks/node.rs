@@ -115,11 +115,12 @@ async fn perform(client: Client<Mixed>, run: Run, kind: Kind, work: u64, mut rng
         Kind::Download => run.end_call(work, download(&client, work).await),
         Kind::Upload => run.end_call(work, upload(&client, work).await),
         Kind::Notes => {
+            let mut sender = client.sender();
             let mut send =
-                |number| client.one_way(&Note { number, padding: draw_padding(&mut rng) });
+                |number| sender.one_way(&Note { number, padding: draw_padding(&mut rng) });
             let notes =
                 Vec::from_iter((0..4).filter_map(|_| run.send_note(client.peer(), &mut send)));
-            run.end_flush(work, &notes, client.flush().await);
+            run.end_flush(work, &notes, sender.flush().await);
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The program that is compiled against both the release and the tree. Its first argument chooses
 //! a role. The roles share one program, so that the libraries' generic code is compiled once.
 
+#![allow(unused_mut, reason = "only the tree's `flush` needs it")]
+
 mod files;
 mod keys;
 mod latecomer;
@@ -14,6 +16,16 @@ mod voter;
 use self::node::Protection;
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Stands in for the method of the same name in a release whose clients flush by themselves.
+#[allow(dead_code, reason = "the tree's client has its own")]
+trait Sender: Clone {
+    fn sender(&self) -> Self {
+        self.clone()
+    }
+}
+
+impl<S> Sender for chinwag_tokio::Client<S> {}
 
 fn main() {
     std::panic::set_hook(Box::new(|panic| fail(&panic.to_string())));

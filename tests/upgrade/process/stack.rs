@@ -9,6 +9,8 @@ use std::time::Duration;
 use chinwag_tokio::{Node, View, message, service};
 
 use crate::Outcome;
+#[allow(unused_imports, reason = "only the release needs it")]
+use crate::Sender as _;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -40,7 +42,7 @@ pub async fn run_sender(args: &[String]) -> Outcome {
         }
 
         node.wait_for(|view| view.live() == 2, PATIENCE).await?;
-        let client = node.client::<Sink>(node.members().members()[0].id);
+        let mut client = node.client::<Sink>(node.members().members()[0].id).sender();
         for number in 0..COUNT {
             client.send(&Number(number)).await?;
         }

@@ -11,6 +11,8 @@ use chinwag_tokio::{
 };
 
 use crate::Outcome;
+#[allow(unused_imports, reason = "only the release needs it")]
+use crate::Sender as _;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -56,7 +58,7 @@ impl Shop {
 
 /// Sends orders of several sizes in each way. Returns the number that have come back equal.
 async fn call(node: &Node, peer: NodeId) -> Outcome<usize> {
-    let shop = ShopClient(node.client(peer).timeout(PATIENCE));
+    let mut shop = ShopClient(node.client(peer).timeout(PATIENCE).sender());
     let mut count = 0;
 
     for len in [0, 1, 100, 10_000] {

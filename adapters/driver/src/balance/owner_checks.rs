@@ -12,6 +12,8 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::time::Instant;
 
+use crate::message::partial_outage;
+
 use super::balancer::CHECK_INTERVAL;
 
 /// The length of a round. A subscriber misses events for that long after a change that no member
@@ -38,7 +40,7 @@ pub(crate) struct Check {
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// A call by key would stay with the member, even if that lacks the method.
+    /// A call by key would stay with the member, even if that lacks or refuses only the method.
     Takes,
     /// The member lacks the service.
     Lacks,
@@ -139,11 +141,13 @@ impl OwnerChecks {
 impl Verdict {
     /// Returns the verdict of a check that has ended with `result`.
     pub(crate) fn of(result: &Result<(), Status>) -> Self {
-        match result.as_ref().map_err(|status| status.code) {
-            Ok(()) | Err(Code::UnknownMethod) => Self::Takes,
-            Err(Code::UnknownService) => Self::Lacks,
-            Err(Code::Unavailable) => Self::Unavailable,
-            Err(_) => Self::Unknown,
+        let Err(status) = result else { return Self::Takes };
+        match status.code {
+            Code::UnknownMethod => Self::Takes,
+            Code::Unavailable if partial_outage::is_marked(status) => Self::Takes,
+            Code::UnknownService => Self::Lacks,
+            Code::Unavailable => Self::Unavailable,
+            _ => Self::Unknown,
         }
     }
 }

@@ -59,9 +59,6 @@ pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(5);
 /// It is one call's default timeout, and counts towards `drain_timeout`.
 pub const LEAVE_GUARD_WAIT_MAX: Duration = drain::GUARD_WAIT_MAX;
 
-/// The maximum number of mailboxes for which a node remembers that it lost one-way messages.
-pub const LOSSES_MAX: usize = 8_192;
-
 /// The duration from which a handler's first poll counts as too long to run in its connection's
 /// task. It is about the cost of a dozen calls, so other calls are not delayed much.
 pub(crate) const LONG_POLL: Duration = Duration::from_micros(100);

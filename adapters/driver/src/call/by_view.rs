@@ -10,6 +10,7 @@ use chinwag_core::rpc::Status;
 use crate::call::balanced::Balanced;
 use crate::call::client::Client;
 use crate::call::fan_out::{FanOut, FanOutError, Rest};
+use crate::call::one_way::sender::OneWaySender;
 use crate::call::request::Request;
 use crate::call::request_body::RequestBody;
 use crate::call::route::Route;
@@ -138,6 +139,35 @@ impl<S: Service> ViewSender<&Client<S>> {
         S: StreamHandler<M>,
     {
         self.request::<M>(request).open().await
+    }
+}
+
+impl<S: Service> ViewSender<&OneWaySender<S>> {
+    /// Sends a one-way message like [`Client::send`].
+    pub async fn send<M: Message>(self, message: &View<M>) -> Result<(), Status>
+    where
+        S: Handler<M>,
+    {
+        ViewSender::<&Client<S>>(self.0).send(message).await
+    }
+
+    /// Queues a one-way message like [`Client::one_way`].
+    pub fn one_way<M: Message>(self, message: &View<M>) -> Result<(), Status>
+    where
+        S: Handler<M>,
+    {
+        ViewSender::<&Client<S>>(self.0).one_way(message)
+    }
+
+    /// Opens a streaming call like [`Client::open`].
+    pub async fn open<M: Streaming<Request = M> + Payload>(
+        self,
+        request: &View<M>,
+    ) -> Result<StreamCall<M>, Status>
+    where
+        S: StreamHandler<M>,
+    {
+        ViewSender::<&Client<S>>(self.0).open(request).await
     }
 }
 

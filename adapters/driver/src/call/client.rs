@@ -108,7 +108,8 @@ impl<S: Service> Client<S> {
     /// Unless either node is declared gone, the handler of an accepted message starts exactly once,
     /// or the receiver refuses the message. Handlers start in order within a
     /// [mailbox](Service::HAS_OWN_MAILBOX), the receiver's queue of one-way messages.
-    /// [`Client::flush`] reports whether all handlers have started.
+    /// To learn whether all handlers have started, send through a [`sender`](Self::sender), and
+    /// flush it.
     ///
     /// ```
     /// # use chinwag::messages::{Layouts, Message};
@@ -122,6 +123,7 @@ impl<S: Service> Client<S> {
     /// #     const LAYOUTS: Layouts = Layouts::NONE;
     /// # }
     /// # async fn example<Log: Handler<Line>>(log: Client<Log>) -> Result<(), Status> {
+    /// let mut log = log.sender();
     /// for number in 0..1_000_000 {
     ///     log.send(&Line(number)).await?;
     /// }
@@ -164,23 +166,6 @@ impl<S: Service> Client<S> {
         S: Handler<M>,
     {
         self.target.one_way(Self::MAILBOX, self.outbound::<M>(message)?)
-    }
-
-    /// Waits until the member has started the handlers of all one-way messages that this node has
-    /// accepted so far for the service's mailbox, through any client. Timeouts are as for
-    /// [`Client::send`]. The member confirms messages in batches, after the first polls of their
-    /// handlers, so a handler that blocks its thread delays the flush.
-    ///
-    /// A one-way message has no answer. So even after a flush, this node's clock can be behind a
-    /// timestamp that a handler took. If the clock must pass that timestamp, make a call instead.
-    ///
-    /// # Errors
-    /// `DeadlineExceeded` if messages are still waiting; they stay queued. Any other status says
-    /// how many messages may be lost, and why. A loss is reported once to each client that was
-    /// created or cloned before the loss. A loss that no client has seen yet is also reported to a
-    /// newer client.
-    pub async fn flush(&self) -> Result<(), Status> {
-        self.target.flush(Self::MAILBOX).await
     }
 
     /// Opens a streaming call, in which caller and handler can send chunks. Returns without waiting

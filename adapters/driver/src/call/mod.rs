@@ -15,7 +15,7 @@ mod intercepted;
 mod local;
 pub(crate) mod nested;
 mod observed;
-mod one_way;
+pub(crate) mod one_way;
 pub(crate) mod options;
 pub(crate) mod outbound;
 mod presumed_dead;

@@ -75,9 +75,6 @@ impl CallOptions {
     /// capacity. The limit is sent to the peer with the call. If a call has several attempts or
     /// goes to several members, they all share the one limit. Only the client of a slot gives it to
     /// each attempt. The default is the node's [`call_timeout`](crate::Builder::call_timeout).
-    ///
-    /// The timeout of a call [by key](crate::Balanced::by_key) begins after its wait for the node's
-    /// seeds.
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout: Timeout::After(timeout), ..self }

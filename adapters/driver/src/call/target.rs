@@ -13,13 +13,14 @@ use crate::call::options::{CallClass, CallOptions, Timeout};
 use crate::call::outbound::OutboundRequest;
 use crate::call::sending::{Sending, WhileWaiting};
 use crate::call::source::Source;
-use crate::life::losses::Since;
+use crate::link::one_way::tally::Tally;
 use crate::link::state::Ended;
 use crate::message::answer::depth_here;
 use crate::shared::SharedRef;
 use crate::stats::meter::Meter;
 
 /// The untyped part of a client: the peer to call, and the options for its calls.
+#[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) shared: SharedRef,
     pub(crate) peer: NodeId,
@@ -33,22 +34,8 @@ pub(crate) struct Target {
     /// Whether the calls can be retried on other members. If so, a waiting call fails as soon as a
     /// dial fails.
     pub(super) is_balanced: bool,
-    /// The node's count of lost one-way messages when this client was created, cloned or last
-    /// flushed. The next flush reports later losses.
-    pub(super) since: Since,
-}
-
-/// A clone tracks lost one-way messages on its own, starting now. A flush of the original does not
-/// affect the clone.
-impl Clone for Target {
-    fn clone(&self) -> Self {
-        Self {
-            shared: self.shared.clone(),
-            options: self.options.clone(),
-            since: self.shared.node.losses.since_now(),
-            ..*self
-        }
-    }
+    /// The record of the sender that this client belongs to, if it belongs to one.
+    pub(super) tally: Option<Arc<Tally>>,
 }
 
 impl Target {
@@ -56,16 +43,14 @@ impl Target {
     /// node that identifies the client when waiting callers are served in rotation.
     #[inline]
     pub(crate) fn new(shared: impl Into<SharedRef>, peer: NodeId, caller: u64) -> Self {
-        let shared = shared.into();
-        let since = shared.node.losses.since_now();
         Self {
-            shared,
+            shared: shared.into(),
             peer,
             options: CallOptions::new(),
             depth: 0,
             caller,
             is_balanced: false,
-            since,
+            tally: None,
         }
     }
 

@@ -3,7 +3,7 @@
 //! | subject | modules |
 //! |---|---|
 //! | the shared state, and the phase that the node is in | [`state`], [`lifecycle`], [`inbox`] |
-//! | joining, and the members that the node has found | [`seeds`], [`watch`] |
+//! | joining, and the members that the node has found | [`seeds`], [`own_addresses`], [`watch`] |
 //! | tasks that end with the node | [`scope`], [`owned_task`], [`node_runtime`] |
 //! | values that end with the node | [`resident`] |
 //! | the leave, and what delays it | [`leave`], [`guards`], [`task_guard`], [`unfinished`] |
@@ -15,6 +15,7 @@ pub(crate) mod leave;
 pub(crate) mod lifecycle;
 pub(crate) mod losses;
 pub mod node_runtime;
+pub(crate) mod own_addresses;
 pub(crate) mod owned_task;
 pub(crate) mod resident;
 pub(crate) mod scope;

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use chinwag_core::__driver::excerpt;
 
+use super::own_addresses::OwnAddresses;
+use crate::base::limits::SEEDS_NAMED_MAX;
 use crate::base::runtime::{BoxFuture, Runtime};
 use crate::base::text;
 
@@ -162,8 +164,6 @@ pub(crate) struct SeedList {
     pub(crate) member_file: Option<String>,
     /// Whether the node has seen another member since a seed was last added.
     pub(crate) has_joined: bool,
-    /// Whether the published view has ever included the member table of another node.
-    pub(crate) has_answer: bool,
 }
 
 impl SeedList {
@@ -199,9 +199,31 @@ impl SeedList {
         self.addrs.get(name).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns whether no seed has answered, but one has not failed yet and may be another node.
-    pub(crate) fn awaits_first_answer(&self) -> bool {
-        !self.has_answer && self.seeds.iter().any(|(name, _)| !self.exhausted.contains(name))
+    /// Returns whether a seed may be another node: it is unresolved, or has another node's address.
+    /// The member file does not count as a seed here.
+    pub(crate) fn has_foreign_seed(&self, own: OwnAddresses) -> bool {
+        let mut given =
+            self.seeds.iter().filter(|(name, _)| Some(name) != self.member_file.as_ref());
+        given.any(|(name, source)| match source {
+            // An address needs no look-up.
+            Source::Address(addr) => !own.contains(*addr),
+            Source::Name | Source::Provider(_) => !own.are_all_of(self.addrs(name)),
+        })
+    }
+
+    /// Returns whether the member file is still being read, or has an address that has not failed.
+    pub(crate) fn is_trying_member_file(&self) -> bool {
+        let Some(file) = &self.member_file else { return false };
+        self.seeds.iter().any(|(name, _)| name == file) && !self.exhausted.contains(file)
+    }
+
+    /// Returns the names of the first seeds, each with its last failure.
+    pub(crate) fn describe(&self) -> String {
+        let describe = |(name, _): &(String, Source)| match self.failures.get(name) {
+            Some(failure) => format!("{} ({failure})", excerpt(name)),
+            None => excerpt(name).to_string(),
+        };
+        Vec::from_iter(self.seeds.iter().take(SEEDS_NAMED_MAX).map(describe)).join(", ")
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use chinwag_core::clock::SharedHlc;
@@ -11,7 +11,6 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rng::mix;
 use chinwag_core::rpc;
 use chinwag_core::rpc::config::{BRIEF_SLOTS, SLOTS_MAX};
-use chinwag_core::time::Instant;
 
 use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
 use crate::base::received_buffers::ReceivedBuffers;
@@ -21,6 +20,7 @@ use crate::base::sync::{WaitList, lock};
 use crate::life::inbox::Inbox;
 use crate::life::lifecycle::Life;
 use crate::life::losses::Losses;
+use crate::life::own_addresses::OwnAddresses;
 use crate::life::scope::Scope;
 use crate::life::seeds::SeedList;
 use crate::life::unfinished::Unfinished;
@@ -80,7 +80,8 @@ pub(crate) struct NodeState {
     pub(crate) seeds: Mutex<SeedList>,
     /// The calls that wait until a seed has answered, or all have failed.
     pub(crate) seed_waiters: WaitList,
-    pub(crate) started_at: Instant,
+    /// Whether the published view has ever included the member table of another node.
+    pub(crate) has_member_table: AtomicBool,
     /// The metadata keys that `set_metadata` preserves. Lock this after the endpoint's lock.
     pub(crate) pinned: Mutex<BTreeSet<String>>,
     pub(crate) inbox: Inbox,
@@ -164,7 +165,7 @@ impl NodeState {
             coarse_wall,
             seeds: Mutex::new(seeds),
             seed_waiters: WaitList::default(),
-            started_at: now.mono,
+            has_member_table: AtomicBool::new(false),
             pinned: Mutex::default(),
             inbox: Inbox::default(),
             life,
@@ -234,6 +235,10 @@ impl NodeState {
 
     pub(crate) fn addr(&self) -> SocketAddr {
         *lock(&self.addr)
+    }
+
+    pub(crate) fn own_addresses(&self) -> OwnAddresses {
+        OwnAddresses { advertised: self.addr(), bound: self.bound }
     }
 
     pub(crate) fn set_addr(&self, addr: SocketAddr) {

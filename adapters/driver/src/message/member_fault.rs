@@ -26,15 +26,14 @@ pub fn blame_part(status: Status, name: &str) -> Status {
     }
 }
 
-/// Marks `answer` if it is the failure of a part that its method `needs`.
-pub(crate) fn mark(answer: &mut Answer, needs: &[&str]) {
-    if let Err(status) = &answer.result
-        && let Some(part) = status.headers().get(LOCAL)
-        && needs.iter().any(|name| name.as_bytes() == part)
-    {
-        // If the handler has filled the headers, the error goes without the mark.
-        _ = answer.headers.set(SENT, &[]);
-    }
+/// Marks `answer` if it is the failure of a part that its method `needs`, and returns that part.
+pub(crate) fn mark(answer: &mut Answer, needs: &[&'static str]) -> Option<&'static str> {
+    let failed = answer.result.as_ref().err()?.headers().get(LOCAL)?;
+    let part = needs.iter().find(|name| name.as_bytes() == failed)?;
+
+    // If the handler has filled the headers, the error goes without the mark.
+    _ = answer.headers.set(SENT, &[]);
+    Some(part)
 }
 
 /// Returns whether the member that has answered with `status` blames itself.

@@ -503,6 +503,12 @@ impl Builder {
 
         let sockets = bind(&*runtime, self.listen, self.config.planes).await?;
         let addr: SocketAddr = Address::from(advertised(self.advertise, sockets.addr)).into();
+
+        // On Windows a refused connection is no evidence of a crash: Windows reports it after 2 s,
+        // and also refuses for a process that is only slow.
+        if cfg!(windows) && !simulated::is_running() {
+            self.config.refusals = false;
+        }
         // At the address of a proxy or NAT, a refused connection does not show that this node has
         // ended (`docs/protocol.md` §4.15.7).
         if self.config.refusals && !is_own_address(&*runtime, addr.ip(), sockets.addr.ip()).await {
@@ -606,10 +612,7 @@ impl<R: Ambient> Builder<R> {
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn start_watched(mut self) -> Result<(on::Node<R>, Watch), StartError> {
-        // On Windows a refused connection is no evidence of a crash: Windows reports it after 2 s,
-        // and also refuses for a process that is only slow.
-        self.config.refusals &= !cfg!(windows) || simulated::current().is_some();
+    pub async fn start_watched(self) -> Result<(on::Node<R>, Watch), StartError> {
         let runtime = simulated::runtime_or::<R>().map_err(StartError::NoRuntime)?;
         let (node, watch) = self.start_watched_on(runtime).await?;
         Ok((on::Node::from(node), watch))

@@ -34,8 +34,11 @@ impl Clock {
 
     /// Returns a new timestamp, based on the wall-clock time cached when the node's background task
     /// last ran. On a member, that time is at most one probe interval old. A guest has no such
-    /// task, and keeps the time of its start.
+    /// task, so it reads the clock.
     pub fn now_coarse(&self) -> Timestamp {
+        if self.node.is_guest {
+            return self.now();
+        }
         self.node.clock.tick(WallTime::from_nanos(self.node.coarse_wall.load(Ordering::Relaxed)))
     }
 

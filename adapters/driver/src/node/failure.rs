@@ -54,7 +54,12 @@ impl From<EncodeError> for Status {
 /// The code is `AppError`, whatever the codes of the calls, because some of them may have run.
 impl<M: Method, R> From<FanOutError<M, R>> for Status {
     fn from(error: FanOutError<M, R>) -> Self {
-        let typed = error.failures.iter().find_map(|(_, status)| typed_error_to_pass_on(status));
+        // The mark of an outage travels as a typed error, but must not displace a real one.
+        let statuses = error.failures.iter().map(|(_, status)| status);
+        let mut outages_last =
+            statuses.clone().filter(|status| !status.is_outage()).chain(statuses);
+
+        let typed = outages_last.find_map(typed_error_to_pass_on);
         Self::new(Code::AppError, error.to_string()).with_headers(typed.unwrap_or_default())
     }
 }

@@ -168,7 +168,8 @@ impl Node {
     /// # Errors
     /// - [`SelectError::NotEnoughNodes`] if there are too few members for `level`.
     /// - [`SelectError::NoContact`] if a quorum level picks nobody while the node is joining, is
-    ///   cut off, or has lost its last member by silence. That ends when a member answers.
+    ///   cut off, or has lost its last member by silence. That ends when a member answers. `All`
+    ///   fails in the same way until the node has first joined.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
         self.select_by(&***self.shared().selector.load(), level)
     }

@@ -23,6 +23,7 @@ use crate::base::limits::{
 use crate::base::runtime::Alarm;
 use crate::base::sync::lock;
 use crate::base::text::printable;
+use crate::life::own_addresses::OwnAddresses;
 use crate::life::owned_task::OwnedTask;
 use crate::life::seeds::{SeedList, Source};
 use crate::life::state::NodeState;
@@ -53,8 +54,7 @@ pub(super) struct Seeds {
     /// Seed addresses that could not be dialled, each with the error text of its last failed dial.
     /// The latest failure is last.
     failures: Vec<(SocketAddr, String)>,
-    /// This node's advertised and bound addresses, to recognize a seed that is the node itself.
-    own: [SocketAddr; 2],
+    own: OwnAddresses,
     /// Whether a join round (one attempt at all seeds) has begun since the seed list last changed.
     has_begun: bool,
     /// Whether the one-time warning that a seed cannot reach the advertised address was logged.
@@ -67,7 +67,7 @@ pub(super) struct Seeds {
 }
 
 impl Seeds {
-    pub(super) fn new(own: [SocketAddr; 2]) -> Self {
+    pub(super) fn new(own: OwnAddresses) -> Self {
         Self {
             all: Vec::new(),
             lookups: 0,
@@ -199,7 +199,7 @@ impl Seeds {
         }
 
         let has_failed = |addr: &SocketAddr| self.failures.iter().any(|(failed, _)| failed == addr);
-        seed.addrs.iter().all(|addr| self.own.contains(addr) || has_failed(addr))
+        seed.addrs.iter().all(|addr| self.own.contains(*addr) || has_failed(addr))
     }
 
     /// Returns the resolved addresses of all seeds in one list.
@@ -246,7 +246,7 @@ impl Seeds {
     /// `SEEDS_NAMED_MAX` seeds. Returns `None` if there is no seed other than this node itself.
     fn summary(&self) -> Option<String> {
         let mut text = String::from("no seed has answered yet, and this node keeps trying: ");
-        let others = || self.all.iter().filter(|seed| !self.is_own(seed));
+        let others = || self.all.iter().filter(|seed| !self.own.are_all_of(&seed.addrs));
         for (at, seed) in others().take(SEEDS_NAMED_MAX).enumerate() {
             let separator = if at == 0 { "" } else { "; " };
             let _ = write!(text, "{separator}{}: {}", excerpt(&seed.name), self.outcome(seed));
@@ -259,10 +259,6 @@ impl Seeds {
             _ => {}
         }
         Some(text)
-    }
-
-    fn is_own(&self, seed: &Seed) -> bool {
-        !seed.addrs.is_empty() && seed.addrs.iter().all(|addr| self.own.contains(addr))
     }
 
     fn outcome(&self, seed: &Seed) -> String {
@@ -325,7 +321,7 @@ fn spawn_lookup(node: &Arc<NodeState>, number: u64, name: &str, source: &Source,
 
 /// Creates the `Seeds` of `node` from its current seed list and its own addresses.
 pub(super) fn of(node: &NodeState) -> Seeds {
-    let mut seeds = Seeds::new([node.addr(), node.bound]);
+    let mut seeds = Seeds::new(node.own_addresses());
     seeds.set_list(&lock(&node.seeds));
     seeds
 }

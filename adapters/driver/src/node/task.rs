@@ -401,15 +401,15 @@ impl NodeTask {
         true
     }
 
-    /// Ends the wait of the calls by key once a seed has answered (`docs/protocol.md` §4.8.6).
-    /// Call it after `publish`, so that they find the seed's members in the view.
+    /// Ends the wait of the calls by key once a member has answered (`docs/protocol.md` §4.8.6).
+    /// Call it after `publish`, so that they find its members in the view.
     fn announce_first_answer(&mut self) {
         if self.has_announced_answer || !endpoint(&self.shared).membership().has_fetched_table() {
             return;
         }
 
         self.has_announced_answer = true;
-        lock(&self.shared.node.seeds).has_answer = true;
+        self.shared.node.has_member_table.store(true, Ordering::Release);
         self.shared.node.seed_waiters.wake_all();
     }
 

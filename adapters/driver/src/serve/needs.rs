@@ -1,6 +1,7 @@
 //! [`Conditional`]: a method that refuses calls while a condition that it needs is unmet
 //! (`docs/protocol.md` §5.5.6).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,10 +9,11 @@ use chinwag_core::id::fnv1a;
 use chinwag_core::rpc::{Fingerprint, MethodName, Status};
 
 use crate::base::runtime::BoxFuture;
-use crate::health::refusal::is_start_refusal;
+use crate::health::condition::Conditions;
+use crate::health::refusal::{Cause, is_start_refusal};
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
-use crate::message::member_fault;
+use crate::message::{member_fault, partial_outage};
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::limited::HandlerLimit;
 use crate::serve::registry::{About, RegisteredMethod};
@@ -24,7 +26,21 @@ pub(crate) const CHECK_FINGERPRINT: Fingerprint = Fingerprint::new(fnv1a(b"chinw
 /// A method, and the names of the conditions that it or its service needs.
 pub(super) struct Conditional {
     pub(super) method: Arc<dyn RegisteredMethod>,
-    pub(super) needs: Vec<&'static str>,
+    pub(super) needs: Needs,
+    /// The different needs of all methods of the service.
+    pub(super) service_needs: Arc<BTreeSet<Needs>>,
+}
+
+/// The names of the conditions that a method needs.
+pub(super) type Needs = Vec<&'static str>;
+
+impl Conditional {
+    /// Returns whether the node takes calls of any method of the service that can do without the
+    /// `failed` part.
+    fn serves_any_method(&self, conditions: &Conditions, failed: Option<&str>) -> bool {
+        let is_spared = |needs: &Needs| failed.is_none_or(|part| !needs.contains(&part));
+        self.service_needs.iter().any(|needs| is_spared(needs) && conditions.check(needs).is_ok())
+    }
 }
 
 impl RegisteredMethod for Conditional {
@@ -44,15 +60,19 @@ impl RegisteredMethod for Conditional {
             let checked = if request.is_one_way {
                 shared.conditions.check_one_way(&self.needs)
             } else {
-                shared.conditions.check(&self.needs)
+                self.check_needs(&shared.conditions)
             };
             if let Err(refusal) = checked {
-                return refusal.into();
+                return partial_outage::answer_with(refusal);
             }
 
             let mut answer = self.method.clone().begin(&shared, &caller, request, body, end).await;
             // Balanced callers may retry an error due to this member (docs/protocol.md §5.5.7).
-            member_fault::mark(&mut answer, &self.needs);
+            if let Some(part) = member_fault::mark(&mut answer, &self.needs)
+                && self.serves_any_method(&shared.conditions, Some(part))
+            {
+                partial_outage::mark(&mut answer);
+            }
             answer
         })
     }
@@ -63,6 +83,16 @@ impl RegisteredMethod for Conditional {
 
     fn needs(&self) -> &[&'static str] {
         &self.needs
+    }
+
+    fn check_needs(&self, conditions: &Conditions) -> Result<(), Status> {
+        let Err(refusal) = conditions.check(&self.needs) else { return Ok(()) };
+
+        // A node in its set-up owns no keys yet, even if some of its methods work.
+        if Cause::of(&refusal) != Cause::SetUp && self.serves_any_method(conditions, None) {
+            return Err(partial_outage::marked(refusal));
+        }
+        Err(refusal)
     }
 
     fn limit(&self) -> Option<&Arc<HandlerLimit>> {
@@ -82,5 +112,5 @@ pub(crate) fn answer_check(shared: &Shared, name: MethodName<'_>, error: Status)
     // A subscriber asks whether a new call would be refused (docs/protocol.md §5.17.4).
     let is_reported =
         |refusal: &Status| method.about().is_subscription || is_start_refusal(refusal);
-    shared.conditions.check(method.needs()).err().filter(is_reported).unwrap_or(error)
+    method.check_needs(&shared.conditions).err().filter(is_reported).unwrap_or(error)
 }

@@ -2,7 +2,7 @@
 //! for looking up their methods.
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -44,6 +44,10 @@ pub(crate) trait RegisteredMethod: Send + Sync {
         end: Option<End>,
     ) -> BoxFuture<Answer>;
     fn about(&self) -> &About;
+    /// Fails with the refusal that a call would get now for an unmet condition.
+    fn check_needs(&self, _conditions: &Conditions) -> Result<(), Status> {
+        Ok(())
+    }
     /// Returns the limit on the running handlers of the method's service, if there is one.
     fn limit(&self) -> Option<&Arc<HandlerLimit>> {
         None
@@ -170,8 +174,11 @@ impl Registry {
         }
 
         let meters = self.meters.of(name);
+        let needs_of = |enrolment: &Enrolment| [declaration.needs, enrolment.needs].concat();
+        let service_needs =
+            Arc::new(BTreeSet::from_iter(declaration.methods.values().map(needs_of)));
         let offer = |enrolment: &Enrolment| {
-            let needs = [declaration.needs, enrolment.needs].concat();
+            let needs = needs_of(enrolment);
             let handler = Resident::new(enrolment.handler_in(service), self.home.clone());
             let meter = meters.of(enrolment.name).clone();
             let mut method = enrolment.offer(name, handler, meter);
@@ -181,7 +188,8 @@ impl Registry {
             // This wrapper is the outer one, so a call is refused for an unmet condition before it
             // waits for the limit.
             if !needs.is_empty() {
-                method = Arc::new(Conditional { method, needs });
+                method =
+                    Arc::new(Conditional { method, needs, service_needs: service_needs.clone() });
             }
             (enrolment.name, method)
         };

@@ -1,5 +1,7 @@
 //! Decides whether a node that has picked nobody is a quorum by itself.
 
+use std::sync::atomic::Ordering::Acquire;
+
 use chinwag_core::__driver::MembershipExt;
 use chinwag_core::membership::Membership;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, SelectError, Topology};
@@ -11,7 +13,7 @@ impl Shared {
     ///
     /// # Errors
     /// The selector's error. Also fails if a quorum level picks nobody, unless this node is known
-    /// to be a quorum by itself.
+    /// to be a quorum by itself. `All` fails likewise until the node has first joined.
     #[inline]
     pub(crate) fn select(
         &self,
@@ -20,10 +22,13 @@ impl Shared {
         among: &Topology,
         level: Consistency,
     ) -> Result<Picks, SelectError> {
-        use Consistency::{EachQuorum, LocalQuorum, Quorum};
+        use Consistency::{All, EachQuorum, LocalQuorum, Quorum};
 
         let mut picks = Picks::new();
         selector.select(among, level, &mut picks)?;
+        if picks.is_empty() && level == All && self.has_never_joined() {
+            return Err(SelectError::NoContact);
+        }
         if !picks.is_empty() || !matches!(level, Quorum | LocalQuorum | EachQuorum) {
             return Ok(picks);
         }
@@ -37,6 +42,11 @@ impl Shared {
             return Err(SelectError::NoContact);
         }
         Ok(picks)
+    }
+
+    /// Returns whether the node is still joining for the first time.
+    fn has_never_joined(&self) -> bool {
+        !self.node.is_guest && !self.node.has_member_table.load(Acquire) && self.is_joining()
     }
 }
 

@@ -87,24 +87,14 @@ impl Shared {
         self.membership(|membership| membership.is_cut_off()) == Some(true)
     }
 
-    /// Returns whether the node has not joined yet, and has a seed that may be another node: one
-    /// that is unresolved, or has an address other than this node's. The member file (saved
-    /// addresses of earlier members) does not count as a seed here.
+    /// Returns whether the node has seen no member since a seed was last added, and has a seed that
+    /// may be another node.
     pub(crate) fn is_joining(&self) -> bool {
         if !self.view.members().members().is_empty() {
             return false;
         }
 
-        let own = [self.node.addr(), self.node.bound];
         let seeds = lock(&self.node.seeds);
-        let names = seeds.iter().map(|(name, _)| name);
-        let given = names.filter(|&name| Some(name) != seeds.member_file.as_ref());
-        // A seed that spells out this node's address needs no look-up.
-        let others = given.filter(|name| !name.parse().is_ok_and(|addr| own.contains(&addr)));
-        let mut addrs_of_seeds = others.map(|name| seeds.addrs(name));
-
-        !seeds.has_joined
-            && addrs_of_seeds
-                .any(|addrs| addrs.is_empty() || addrs.iter().any(|addr| !own.contains(addr)))
+        !seeds.has_joined && seeds.has_foreign_seed(self.node.own_addresses())
     }
 }

@@ -196,7 +196,7 @@ fn small_messages_for_a_stuck_member_hold_nothing_of_those_encoded_between_them(
             node.add_service(Relay::new(Part::Body(0), Way::Message)).expect("added");
             sees(node, 2).await;
         }
-        let healthy = RelayClient(sender.client(2));
+        let mut healthy = RelayClient(sender.client(2).sender());
         let stuck = RelayClient(sender.client(3));
         for _ in 0..2 {
             stuck.stall(&Raw::default()).await.expect("accepted");

@@ -95,7 +95,7 @@ async fn a_trait_gives_a_service_and_its_client() {
         let (one, two, _) = pair(Config::default()).await;
         let (notes, mut noted) = mpsc::unbounded_channel();
         two.add_service(CounterService(Tally(Mutex::new(0), notes))).expect("added");
-        let counter = CounterClient(one.client(2));
+        let mut counter = CounterClient(one.client(2).sender());
 
         assert_eq!(*counter.add(&Add(2)).await.expect("added"), 2);
         assert_eq!(*CounterClient(one.balanced()).add(&Add(3)).await.expect("added"), 5);

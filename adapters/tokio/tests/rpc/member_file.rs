@@ -2,9 +2,22 @@
 
 use std::time::Duration;
 
-use chinwag_tokio::{Builder, Config, Node, Tokio};
+use chinwag_tokio::{Builder, Config, Node, Tokio, service};
 
 const PATIENCE: Duration = Duration::from_secs(60);
+
+struct Door;
+
+#[service(name = "door")]
+impl Door {
+    #[method(name = "knock")]
+    async fn knock(&self) {}
+}
+
+async fn assert_serves_keys(node: &Node) {
+    node.add_service(Door).expect("added");
+    DoorClient(node.balanced().timeout(PATIENCE).by_key("key")).knock().await.expect("served");
+}
 
 fn builder(id: u64) -> Builder<Tokio> {
     let listen = "127.0.0.1:0".parse().expect("an address");
@@ -40,10 +53,13 @@ async fn a_lone_node_is_ready_whatever_its_member_file_holds() {
     let path = folder.path().join("members");
     let first = builder(1).member_file(&path).start().await.expect("started");
     assert!(first.health().is_ready(), "there is no file yet");
+    assert_serves_keys(&first).await;
     // The listener stands for a former member: its port stays bound, but it never answers.
     let former = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
     std::fs::write(&path, format!("{}\n", former.local_addr().expect("bound"))).expect("written");
     first.shutdown().await;
     let again = builder(1).member_file(&path).start().await.expect("started");
     assert!(again.health().is_ready(), "the members of the past are gone");
+    drop(former);
+    assert_serves_keys(&again).await;
 }

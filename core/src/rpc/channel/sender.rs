@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use super::kept::{Entry, Kept};
@@ -124,7 +125,8 @@ pub struct Channel<N = MethodName<'static>> {
     /// Whether, at the last `pump`, the connection was [finishing](Carrier::Finishing): closing,
     /// and sending only the messages already accepted.
     is_finishing: bool,
-    losses: VecDeque<Lost>,
+    /// Each loss, with the numbers of the messages among which the lost ones are.
+    losses: VecDeque<(Lost, Range<u64>)>,
 }
 
 impl<N: StoredName> Channel<N> {
@@ -308,8 +310,13 @@ impl<N: StoredName> Channel<N> {
         if newly_settled > 0 && receipt.refused_end > self.kept.first() {
             // The receiver counts all refusals of the channel, so subtract those already heard.
             let count = receipt.refused_count.saturating_sub(self.heard.refused_count);
+
+            // A receipt names only its last refused message. The others can be any before that.
+            let end = receipt.refused_end.min(self.kept.first() + newly_settled);
+            let start = if count == 1 { end - 1 } else { self.kept.first() };
+
             let count = count.clamp(1, newly_settled);
-            self.report(Lost { count, why: Loss::Dropped, code: receipt.code });
+            self.report(Lost { count, why: Loss::Dropped, code: receipt.code }, start..end);
         }
 
         let before = self.kept.in_flight();
@@ -402,18 +409,23 @@ impl<N: StoredName> Channel<N> {
     /// Removes the `count` oldest messages, and reports them as lost.
     fn lose(&mut self, count: usize, why: Loss) {
         if count > 0 {
+            let start = self.kept.first();
             self.kept.remove(count);
-            self.report(Lost::new(count as u64, why));
+            self.report(Lost::new(count as u64, why), start..self.kept.first());
         }
     }
 
-    /// Queues a loss for `poll_loss`, merged with the previous one if their reasons are the same.
-    fn report(&mut self, lost: Lost) {
-        match self.losses.back_mut() {
-            Some(last) if (last.why, last.code) == (lost.why, lost.code) => {
-                last.count += lost.count;
-            }
-            _ => self.losses.push_back(lost),
+    /// Queues a loss among the messages with `numbers`. It is merged with the previous one if their
+    /// reasons are the same, and no message lies between them.
+    fn report(&mut self, lost: Lost, numbers: Range<u64>) {
+        if let Some((last, earlier)) = self.losses.back_mut()
+            && (last.why, last.code) == (lost.why, lost.code)
+            && earlier.end == numbers.start
+        {
+            last.count += lost.count;
+            earlier.end = numbers.end;
+        } else {
+            self.losses.push_back((lost, numbers));
         }
     }
 
@@ -447,6 +459,12 @@ impl<N: StoredName> Channel<N> {
     /// Returns the next batch of lost messages. Record it before publishing
     /// [`settled`](Self::settled), which counts lost messages too.
     pub fn poll_loss(&mut self) -> Option<Lost> {
+        self.poll_numbered_loss().map(|(lost, _)| lost)
+    }
+
+    /// Does the same as [`poll_loss`](Self::poll_loss), and also returns the numbers of the
+    /// messages among which the lost ones are.
+    pub fn poll_numbered_loss(&mut self) -> Option<(Lost, Range<u64>)> {
         self.losses.pop_front()
     }
 

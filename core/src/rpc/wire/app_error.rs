@@ -28,6 +28,10 @@ use crate::rpc::types::status::{Code, Status};
 /// its hash too.
 const PREFIX: &str = "error.";
 
+/// The empty header of an [outage](Status::is_outage). It has the prefix of errors, so that every
+/// release forwards it.
+const OUTAGE: &str = "error.chinwag.outage";
+
 /// The maximum nesting depth of pointers in an archived error. It is the same as for messages.
 const DEPTH_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
@@ -154,6 +158,27 @@ impl Status {
         let archived =
             access_with_context::<E::Archived, _, Error>(&aligned, &mut validator).ok()?;
         deserialize::<E, Error>(archived).ok()
+    }
+
+    /// Returns whether the handler has failed because the store, the leases or the registry could
+    /// not serve it. The request was not at fault, so it may succeed later. The handler has run, so
+    /// repeat only a call that may run twice.
+    ///
+    /// The code does not show this, because it is usually `AppError`, as for the handler's own
+    /// errors. The conversion of such an error into a `Status` sets the mark, as `?` in a handler
+    /// does. A handler that returns the status of a nested call forwards it.
+    pub fn is_outage(&self) -> bool {
+        self.headers().get(OUTAGE).is_some()
+    }
+
+    /// Returns this status, marked as an [outage](Self::is_outage).
+    #[must_use]
+    pub fn in_outage(self) -> Self {
+        match self.headers().clone().with(OUTAGE, &[]) {
+            Ok(headers) => self.with_headers(headers),
+            // The status has the mark already, or no room for it.
+            Err(_) => self,
+        }
     }
 
     /// Copies the headers that carry this status's application errors to `headers`, which will be

@@ -37,6 +37,7 @@ use std::time::Duration;
 use chinwag::runtime::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::task::unconstrained;
 
 use self::checkpoints::Checkpointing;
 pub use self::checkpoints::{Checkpoints, LeaseInfo};
@@ -223,7 +224,8 @@ impl<S: 'static> Kept<S> {
 
         let (value, saved) = self.handle.with_cell(key.as_ref(), |cell| cell.commit(change))?;
         let abandoned = |_| Err("the slot has moved or lost its state before a save".to_owned());
-        saved.await.unwrap_or_else(abandoned).map_err(CommitError::Unconfirmed)?;
+        let confirmation = unconstrained(saved).await;
+        confirmation.unwrap_or_else(abandoned).map_err(CommitError::Unconfirmed)?;
         Ok(value)
     }
 

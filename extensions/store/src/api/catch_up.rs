@@ -10,6 +10,7 @@ use chinwag::{Code, Consistency, Status};
 use futures_util::future::{self, BoxFuture, WeakShared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use tokio::task::unconstrained;
 
 use super::store::Store;
 use crate::model::lock;
@@ -39,7 +40,7 @@ impl Store {
 
     #[inline(never)]
     fn catch_up_boxed(&self) -> BoxFuture<'_, Result<(), ReadError>> {
-        Box::pin(async {
+        Box::pin(unconstrained(async {
             let replica = &self.shared.replica;
             drop(replica.node_for_user().await?);
 
@@ -47,7 +48,7 @@ impl Store {
             self.check_voter(dropped)?;
             self.rounds.join_next(&self.shared).await?;
             self.check_voter(dropped)
-        })
+        }))
     }
 
     /// Fails unless the replica is a ready voter whose count of dropped documents is `dropped`.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chinwag::extension::{NodeExt, WorkGuardExt};
 use chinwag::{ClusterExtension, Node};
 use futures_util::future::BoxFuture;
+use tokio::task::unconstrained;
 
 use super::operator::Operator;
 use super::store::Store;
@@ -192,7 +193,7 @@ impl ClusterExtension for StoreExtension {
 impl StoreExtension {
     #[inline(never)]
     fn open_boxed(self, node: &Node) -> BoxFuture<'_, Result<Store, OpenError>> {
-        Box::pin(self.open(node))
+        Box::pin(unconstrained(self.open(node)))
     }
 
     /// Opens the replica, and starts its services and tasks.

@@ -20,17 +20,7 @@ macro_rules! into_status {
     )*};
 }
 
-into_status!(
-    ExportError,
-    ForgetError,
-    ImportError,
-    KeyError,
-    LimitError,
-    OpenError,
-    RetireError,
-    StorageError,
-    TooFew,
-);
+into_status!(KeyError, LimitError, OpenError);
 
 #[cfg(feature = "redb")]
 into_status!(crate::storage::redb::RedbError);
@@ -41,7 +31,8 @@ impl From<WriteError> for Status {
         match &error {
             Select(_) | Clock | Storage(_) | Closed => member_fault(error),
             Replicas { few, .. } if lacks_connection(few) => member_fault(error),
-            Limit(_) | Exhausted | Replicas { .. } => Self::from_error(error),
+            Replicas { .. } => outage(error),
+            Limit(_) | Exhausted => Self::from_error(error),
         }
     }
 }
@@ -52,14 +43,72 @@ impl From<ReadError> for Status {
         match &error {
             Select(_) | Storage(_) | Closed | NotCopied | NotReady => member_fault(error),
             Replicas(few) if lacks_connection(few) => member_fault(error),
-            Limit(_) | Replicas(_) => Self::from_error(error),
+            Replicas(_) => outage(error),
+            Limit(_) => Self::from_error(error),
         }
     }
 }
 
+impl From<ForgetError> for Status {
+    fn from(error: ForgetError) -> Self {
+        use ForgetError::{Closed, Interrupted, Live, Storage, Unknown};
+        match error {
+            Interrupted(_) | Storage(_) | Closed => outage(error),
+            Live(_) | Unknown(_) => Self::from_error(error),
+        }
+    }
+}
+
+impl From<RetireError> for Status {
+    fn from(error: RetireError) -> Self {
+        match error {
+            RetireError::Closed => outage(error),
+            RetireError::Last => Self::from_error(error),
+        }
+    }
+}
+
+impl From<ExportError> for Status {
+    fn from(error: ExportError) -> Self {
+        match error {
+            ExportError::NotReady | ExportError::Read(_) => outage(error),
+            _ => Self::from_error(error),
+        }
+    }
+}
+
+impl From<ImportError> for Status {
+    fn from(error: ImportError) -> Self {
+        match error {
+            ImportError::Write(WriteError::Limit(_) | WriteError::Exhausted) => {
+                Self::from_error(error)
+            }
+            ImportError::Write(_) => outage(error),
+            _ => Self::from_error(error),
+        }
+    }
+}
+
+impl From<StorageError> for Status {
+    fn from(error: StorageError) -> Self {
+        outage(error)
+    }
+}
+
+impl From<TooFew> for Status {
+    fn from(error: TooFew) -> Self {
+        outage(error)
+    }
+}
+
+/// Returns a status which tells the caller that the store was at fault, and not the request.
+fn outage(error: impl std::error::Error + Send + Sync + 'static) -> Status {
+    Status::from_error(error).in_outage()
+}
+
 /// Returns a status which tells a balanced caller that another member may do better.
 fn member_fault(error: impl std::error::Error + Send + Sync + 'static) -> Status {
-    blame_part(Status::from_error(error), condition::NAME)
+    blame_part(outage(error), condition::NAME)
 }
 
 /// Returns whether a replica was out of this node's reach. One that is slow or refuses a request

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use chinwag::{Bytes, Consistency, Status};
 use futures_util::future::BoxFuture;
+use tokio::task::unconstrained;
 
 use crate::model::document::Document;
 use crate::model::key::{IntoKey, Key};
@@ -188,7 +189,7 @@ impl Keyspace {
         put: (Key, Option<Bytes>),
         level: Consistency,
     ) -> BoxFuture<'_, Result<Written, WriteError>> {
-        Box::pin(self.write_one(put, level))
+        Box::pin(unconstrained(self.write_one(put, level)))
     }
 
     #[inline(never)]
@@ -197,7 +198,7 @@ impl Keyspace {
         values: Vec<(Key, Option<Bytes>)>,
         level: Consistency,
     ) -> BoxFuture<'_, Result<Written, WriteError>> {
-        Box::pin(self.write(values, level))
+        Box::pin(unconstrained(self.write(values, level)))
     }
 
     #[inline(never)]
@@ -207,7 +208,7 @@ impl Keyspace {
         level: Consistency,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Vec<Option<Document>>, ReadError>> {
-        Box::pin(self.read(keys, level, timeout))
+        Box::pin(unconstrained(self.read(keys, level, timeout)))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use chinwag::{Node, NodeId, Service};
 use futures_util::future::BoxFuture;
+use tokio::task::unconstrained;
 
 use super::catch_up::Rounds;
 use super::keyspace::{Groups, Keyspace};
@@ -120,10 +121,10 @@ impl Store {
 
     #[inline(never)]
     fn forget_boxed(&self, id: NodeId) -> BoxFuture<'_, Result<(), ForgetError>> {
-        Box::pin(async move {
+        Box::pin(unconstrained(async move {
             drop(self.shared.replica.node_for_user().await?);
             self.shared.replica.while_wanted(departure::forget(self.shared.clone(), id)).await?
-        })
+        }))
     }
 
     /// Removes this replica for good, and [closes](Self::close) the store. It first sends its
@@ -144,7 +145,7 @@ impl Store {
 
     #[inline(never)]
     fn retire_boxed(&self) -> BoxFuture<'_, Result<(), RetireError>> {
-        Box::pin(async move {
+        Box::pin(unconstrained(async move {
             drop(self.shared.replica.node_for_user().await?);
 
             let store = self.clone();
@@ -154,7 +155,7 @@ impl Store {
                 Ok(())
             });
             retired.await?
-        })
+        }))
     }
 
     /// Waits until this replica has caught up once since it started. It then has every write
@@ -227,7 +228,7 @@ impl Store {
     /// free and `add_extension` may add a store again. Other handles of this store return
     /// [`ReadError::Closed`] and [`WriteError::Closed`](crate::WriteError::Closed).
     pub async fn close(self) {
-        self.end(End::Closed).await;
+        unconstrained(self.end(End::Closed)).await;
     }
 
     async fn end(&self, how: End) {

@@ -33,6 +33,7 @@ use chinwag::Bytes;
 use chinwag::extension::check_real_files_allowed;
 use chinwag_journal::{Head, RealDisk};
 use tokio::sync::Semaphore;
+use tokio::task::unconstrained;
 
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
@@ -198,7 +199,7 @@ impl RedbStorage {
         &self,
         read: impl FnOnce(&Database) -> Result<T, redb::Error> + Send + 'static,
     ) -> Result<T, RedbError> {
-        let permit = self.reads.clone().acquire_owned().await;
+        let permit = unconstrained(self.reads.clone().acquire_owned()).await;
         let lease = self.lease.clone().expect("taken by `drop` alone");
 
         let read = move || {

@@ -34,6 +34,7 @@ use chinwag::extension::check_real_files_allowed;
 use chinwag_journal::{Head, RealDisk};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::task::unconstrained;
 
 pub(crate) use self::codec::{CodecFns, decodable_len, decode, encode, encode_decodable};
 pub use self::error::{LogError, LogFault};
@@ -118,7 +119,7 @@ impl RedbLog {
 
     #[inline(never)]
     fn close_boxed(&self) -> SyncFuture<'_, Result<(), LogError>> {
-        Box::pin(self.inner.close())
+        Box::pin(unconstrained(self.inner.close()))
     }
 
     fn new(

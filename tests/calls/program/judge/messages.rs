@@ -145,17 +145,17 @@ impl Checker<'_> {
             return;
         }
         let earlier = channel.accepted.iter().take_while(|op| op.ended() < flush.started);
+        let own = earlier.filter(|op| is_same_client(op, flush));
         let is_open = |op: &&&Op| match op.begun() {
             Some(at) => at > flush.ended() && is_ordered(op) && self.plan.is_simulated,
             None => true,
         };
-        for op in earlier.filter(is_open) {
-            // A flush may succeed after a loss only if another flush has reported a failure. That
-            // one must be of the same client, unless this client was created after the send began.
+        for op in own.filter(is_open) {
+            // A flush may succeed after a loss only if one of the same sender has reported a loss.
             let was_told = channel.flushes.iter().any(|other| {
                 let is_between = op.started < other.ended() && other.started < flush.ended();
-                let counts = is_same_client(other, flush) || flush.via.made > op.started;
-                other.failure().is_some() && is_between && counts
+                let is_loss = other.failure().is_some_and(|it| it.code != Code::DeadlineExceeded);
+                is_loss && is_between && is_same_client(other, flush)
             });
             let why = format!("flush #{} was Ok at {:.4?}", flush.id, flush.ended().time);
             self.require(was_told, Rule::FlushAndLogReportEveryLoss, &why, op);
@@ -173,9 +173,9 @@ impl Checker<'_> {
         if is_late && is_impatient && self.has_timed_out(flush) {
             return true;
         }
-        // `since` is the start of the last successful flush that this client made, or that ended
-        // before this client was created. The loss of an older message was already reported, so it
-        // does not justify a failure of this flush.
+        // `since` is the start of the last successful flush of this sender. The loss of an older
+        // message was already reported, so it does not justify a failure of this flush. That of
+        // another sender can, because a receipt does not name each refused message.
         let since = channel
             .flushes
             .iter()

@@ -76,7 +76,7 @@ impl Shop {
 async fn generated_clients_send_views() {
     let [one, two] = cluster().await;
     two.add_service(Shop::default()).expect("added");
-    let shop = ShopClient(one.client(2));
+    let mut shop = ShopClient(one.client(2).sender());
     let split = View::of(&Split(order(1))).expect("encoded");
 
     shop.by_view().note(&view(1)).await.expect("accepted");
@@ -103,10 +103,10 @@ async fn general_clients_send_views() {
     }
     let split = View::of(&Split(order(1))).expect("encoded");
 
-    for client in [one.client::<Shop>(1), one.client::<Shop>(2)] {
+    for mut client in [1, 2].map(|id| one.client::<Shop>(id).sender()) {
         client.by_view().send(&view(1)).await.expect("accepted");
         client.by_view().one_way(&view(2)).expect("accepted");
-        client.by_view().request::<Order>(&view(3)).send_one_way().expect("accepted");
+        (*client).by_view().request::<Order>(&view(3)).send_one_way().expect("accepted");
         client.flush().await.expect("begun");
         assert_eq!(number(client.by_view().call(&view(4)).await), 4);
         let attached = client.by_view().request::<Order>(&view(5)).attach(vec![0]).send().await;

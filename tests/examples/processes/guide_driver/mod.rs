@@ -236,7 +236,7 @@ async fn one_way_messages_arrive_beyond_their_window() {
     let driver = thread::spawn(move || scripted::serve(seed, count));
     node.wait_for(|view| view.live() == 2, PATIENCE).await.expect("it joins");
 
-    let client = node.client::<Large>(1).timeout(PATIENCE);
+    let mut client = node.client::<Large>(1).timeout(PATIENCE).sender();
     let message = Raw(ANSWER[..8_000].into());
     for _ in 0..COUNT {
         client.request::<Get>(&message).wait_and_send_one_way().await.expect("it is sent");

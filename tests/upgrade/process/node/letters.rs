@@ -7,6 +7,8 @@ use std::sync::Mutex;
 use chinwag_tokio::{Context, NodeId, Status, View, message, service};
 
 use super::{Outcome, Traffic, Worker};
+#[allow(unused_imports, reason = "only the release needs it")]
+use crate::Sender as _;
 
 /// Letters in one round.
 const COUNT: u32 = 20;
@@ -62,6 +64,7 @@ pub async fn post(worker: &Worker, round: u64) -> Outcome {
 }
 
 async fn post_to(postbox: &PostboxClient, batch: Batch) -> Result<u32, Status> {
+    let mut postbox = PostboxClient(postbox.0.sender());
     for number in 0..COUNT {
         // Some are large enough to count against the request budget.
         let text = "l".repeat(if number % 8 == 0 { 50_000 } else { 10 });

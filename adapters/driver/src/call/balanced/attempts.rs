@@ -35,7 +35,7 @@ use crate::base::limits::{
     BALANCED_DIAL_WAIT, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
 };
 use crate::health::refusal::is_start_refusal;
-use crate::message::member_fault;
+use crate::message::{member_fault, partial_outage};
 
 /// The number of members that a call may ask without using an attempt, because they are leaving.
 /// Many members may leave at once.
@@ -712,6 +712,9 @@ fn shows_absence(status: &Status) -> bool {
 /// (`docs/protocol.md` §5.5.10). After any other refusal, that member goes on serving the key's
 /// other calls, so the next one in rank would be a second owner.
 fn may_move_key(status: &Status) -> bool {
+    if partial_outage::is_marked(status) {
+        return false;
+    }
     shows_absence(status)
         || matches!(status.code, Code::ConnectionLost | Code::Overloaded)
         || member_fault::is_marked(status)

@@ -192,5 +192,5 @@ pub(super) async fn send_empty(
     let now = target.shared.node.runtime.now();
     let target = target.in_foreground();
     let (_, response) = RemoteCall::new(&target, now, Source::Kept(&request), deadline, None).await;
-    response.result.err()
+    response.failure()
 }

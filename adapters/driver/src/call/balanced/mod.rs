@@ -6,7 +6,7 @@
 
 mod attempts;
 mod chooser;
-mod first_round;
+mod first_join;
 mod fitness;
 mod method_check;
 mod notice;
@@ -208,9 +208,13 @@ impl<S: Service> Balanced<S> {
     /// interceptor's refusal ends the call too, unless its code says that the owner is absent or
     /// overloaded, as `Unavailable` and `Overloaded` do.
     ///
-    /// A node that knows no other member owns every key. So in the first second after its start, a
-    /// call waits until a seed has answered or all have failed. Its timeout begins after that wait.
-    /// If a [deadline](Self::until) passes first, the call fails without being sent.
+    /// The same holds for [`needs`](crate::Service::NEEDS). If the owner refuses only some methods
+    /// for an unmet condition, their calls fail. The key moves if the owner refuses all methods, or
+    /// is still in its set-up.
+    ///
+    /// A node that has never joined would own every key. So a call waits for the first join, within
+    /// its timeout, or for 5 s if it has none. It then fails without being sent. A node without
+    /// seeds, or with only itself as a seed, does not wait.
     ///
     /// A [subscription](Streaming::IS_SUBSCRIPTION) ends when its key moves. Any other stream stays
     /// with the member on which it was opened.
@@ -310,17 +314,18 @@ impl<S: Service> Balanced<S> {
 
         let runtime = &self.target.shared.node.runtime;
         let mut now = runtime.now();
-        if self.awaits_seeds(now.mono) {
+        let deadline = self.target.deadline(now.mono);
+        if self.awaits_first_join() {
             // The body cannot stay in the scratch buffer during a wait.
             outbound.body.share();
             // Boxed, so that this rare path does not enlarge the future of every call.
-            Box::pin(first_round::await_end(&self.target, &outbound)).await?;
+            Box::pin(first_join::wait(&self.target, &outbound, deadline)).await?;
             now = runtime.now();
         }
 
         let chooser = Chooser::new(self, &outbound, rules);
         chooser.begin_call(&self.target.shared, now);
-        let mut attempts = Attempts::new(now.mono, rules, self.target.deadline(now.mono));
+        let mut attempts = Attempts::new(now.mono, rules, deadline);
 
         let mut first = match chooser.begin_at_once(now) {
             Ok(attempt) => {
@@ -408,12 +413,14 @@ impl<S: Service> Balanced<S> {
         outbound.fingerprint = stream_fingerprint::<M>();
 
         let runtime = &self.target.shared.node.runtime;
-        if self.awaits_seeds(runtime.now().mono) {
-            first_round::await_end(&self.target, &outbound).await?;
+        let mut now = runtime.now().mono;
+        let deadline = self.target.deadline(now);
+        if self.awaits_first_join() {
+            first_join::wait(&self.target, &outbound, deadline).await?;
+            now = runtime.now().mono;
         }
 
-        let now = runtime.now().mono;
-        let attempts = Attempts::new(now, self.stream_rules::<M>(), self.target.deadline(now));
+        let attempts = Attempts::new(now, self.stream_rules::<M>(), deadline);
         self.clone().open_next(outbound, attempts).await
     }
 
@@ -546,10 +553,10 @@ impl<S> Balanced<S> {
         now + node.rpc.room_wait_max.min(half.max(MOVE_WAIT_MIN))
     }
 
-    /// Returns whether a call that begins at `now` must first wait for the node's seeds.
+    /// Returns whether a call must wait until the node has joined.
     #[inline]
-    fn awaits_seeds(&self, now: Instant) -> bool {
-        self.is_by_key() && first_round::is_open(&self.target.shared, now)
+    fn awaits_first_join(&self) -> bool {
+        self.is_by_key() && first_join::is_awaited(&self.target.shared)
     }
 
     /// Returns what a subscription needs in order to follow this client's key, if it has one.

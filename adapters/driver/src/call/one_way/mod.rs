@@ -5,4 +5,5 @@
 
 mod channel_task;
 mod send;
+pub(crate) mod sender;
 mod waiting;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chinwag_core::__driver::rpc::channel::{Channel, Message, Ticket};
+use chinwag_core::__driver::rpc::channel::{Message, Ticket};
 use chinwag_core::id::Epoch;
 use chinwag_core::rpc::{Code, MailboxId, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::Now;
@@ -14,6 +14,7 @@ use crate::call::admission::not_admitted;
 use crate::call::outbound::OutboundRequest;
 use crate::call::target::Target;
 use crate::link::one_way::shared_channel::{Address, SharedChannel};
+use crate::link::one_way::tally::Tally;
 use crate::serve::registry::shaped;
 use crate::stats::meter::Meter;
 
@@ -78,18 +79,20 @@ impl Target {
         result
     }
 
-    /// Waits until every one-way message accepted so far for the peer's `mailbox` has started its
-    /// handler or is lost. Fails on a timeout, or if there are losses to report to this client.
-    pub(crate) async fn flush(&self, mailbox: MailboxId) -> Result<(), Status> {
+    /// Waits until every message of `tally` has started its handler or is lost. Fails on a timeout,
+    /// or if `tally` has losses to report.
+    pub(super) async fn flush(&self, mailbox: MailboxId, tally: &Tally) -> Result<(), Status> {
         let node = &self.shared.node;
         let patience = self.patience(node.runtime.now().mono);
 
-        // The ends are read before any wait, so that later messages do not prolong the flush.
+        // The ends are read before any wait, so that later messages do not prolong the flush. A
+        // channel that is gone has settled all its messages.
         let channels = self.shared.links.channels.of(self.peer, mailbox);
-        let ends: Vec<_> = channels.iter().map(|channel| channel.read(Channel::end)).collect();
+        let ends: Vec<_> = channels.iter().map(|channel| tally.end(channel.address.run)).collect();
         node.quick_calls.extend().await;
 
         for (shared_channel, end) in channels.iter().zip(ends) {
+            let Some(end) = end else { continue };
             if !patience.reach(&*node.runtime, shared_channel, &shared_channel.settled, end).await {
                 let peer = self.peer;
                 let trouble = self.trouble();
@@ -99,7 +102,7 @@ impl Target {
             }
         }
 
-        node.losses.report(self.peer, mailbox, &self.since)
+        tally.take_lost().map_or(Ok(()), |lost| Err(lost.to_status(self.peer)))
     }
 
     /// Queues a one-way message without waiting for the receiver's capacity.
@@ -151,13 +154,13 @@ impl Target {
 
     /// Boxes the slow path, so that it does not enlarge the future of every send.
     #[inline(never)]
-    fn send_slowly_boxed(
-        &self,
+    fn send_slowly_boxed<'a>(
+        &'a self,
         began: Now,
         mailbox: MailboxId,
-        unaccepted: UnacceptedMessage,
+        unaccepted: UnacceptedMessage<'a>,
         joined: Option<(Arc<SharedChannel>, Ticket)>,
-    ) -> Boxed<'_, Result<(), Status>> {
+    ) -> Boxed<'a, Result<(), Status>> {
         Box::pin(self.send_slowly(began, mailbox, unaccepted, joined))
     }
 
@@ -167,7 +170,7 @@ impl Target {
         &self,
         began: Now,
         mailbox: MailboxId,
-        mut unaccepted: UnacceptedMessage,
+        mut unaccepted: UnacceptedMessage<'_>,
         mut joined: Option<(Arc<SharedChannel>, Ticket)>,
     ) -> Result<(), Status> {
         let patience = self.patience(began.mono);
@@ -198,7 +201,7 @@ impl Target {
     /// Converts `request` to a one-way message. Fails if this node is closed. A message to this
     /// node itself is also checked for its size and method, as a receiver would check it.
     #[inline]
-    fn to_unaccepted(&self, mut request: OutboundRequest) -> Result<UnacceptedMessage, Status> {
+    fn to_unaccepted(&self, mut request: OutboundRequest) -> Result<UnacceptedMessage<'_>, Status> {
         let node = &self.shared.node;
         if node.life.is_closed() {
             return Err(Status::unsent(Code::Unavailable, node.life.why_closed()));
@@ -216,7 +219,10 @@ impl Target {
         let OutboundRequest { headers, body, attachments, .. } = request;
         let body = body.into();
         let attachments = attachments.into();
-        Ok(UnacceptedMessage::new(Message { name, headers, body, attachments }))
+        Ok(UnacceptedMessage::new(
+            Message { name, headers, body, attachments },
+            self.tally.as_ref(),
+        ))
     }
 
     /// Returns the shared channel (the queue of outgoing one-way messages) for `mailbox` of the

@@ -23,10 +23,15 @@ use crate::base::watermark::Watermark;
 use crate::call::options::Timeout;
 use crate::call::target::Target;
 use crate::link::one_way::shared_channel::{By, SharedChannel};
+use crate::link::one_way::tally::Tally;
 
 /// A one-way message that its sender still owns. A shared channel takes the message out only when
 /// it accepts it, so a rejected message is never dropped under its lock.
-pub(super) struct UnacceptedMessage(Option<Message>);
+pub(super) struct UnacceptedMessage<'a> {
+    message: Option<Message>,
+    /// The record in which the message counts once it is accepted.
+    tally: Option<&'a Arc<Tally>>,
+}
 
 /// The result of offering a one-way message to a shared channel.
 pub(super) enum Offer {
@@ -78,15 +83,15 @@ enum Woken {
     Impatient,
 }
 
-impl UnacceptedMessage {
+impl<'a> UnacceptedMessage<'a> {
     const OWNED: &str = "an accepted message is not offered again";
 
-    pub(super) fn new(message: Message) -> Self {
-        Self(Some(message))
+    pub(super) fn new(message: Message, tally: Option<&'a Arc<Tally>>) -> Self {
+        Self { message: Some(message), tally }
     }
 
     pub(super) fn message(&self) -> &Message {
-        self.0.as_ref().expect(Self::OWNED)
+        self.message.as_ref().expect(Self::OWNED)
     }
 
     pub(super) fn into_message(mut self) -> Message {
@@ -94,7 +99,7 @@ impl UnacceptedMessage {
     }
 
     fn take(&mut self) -> Message {
-        self.0.take().expect(Self::OWNED)
+        self.message.take().expect(Self::OWNED)
     }
 
     /// Tries to queue the message in `shared_channel` without waiting for capacity, and returns the
@@ -108,7 +113,7 @@ impl UnacceptedMessage {
         shared_channel: &SharedChannel,
         is_peer_checked: bool,
     ) -> Option<Offer> {
-        shared_channel.with(now, By::Sender, |channel, carrier| {
+        shared_channel.with_tally(now, By::Sender, self.tally, |channel, carrier| {
             // Without a connection, the peer may be gone, and the caller has to find that out
             // first.
             if !takes_new_messages(carrier) && !is_peer_checked {
@@ -138,7 +143,7 @@ impl UnacceptedMessage {
         group: Group,
         must_yield: bool,
     ) -> Option<Entry> {
-        shared_channel.with(now, By::Sender, |channel, carrier| {
+        shared_channel.with_tally(now, By::Sender, self.tally, |channel, carrier| {
             // Leave these cases to the slow path, which dials the peer or reports the refusal.
             if !takes_new_messages(carrier) || self.objection(carrier).is_some() {
                 return None;
@@ -199,7 +204,7 @@ impl Target {
     pub(super) async fn wait_for_capacity(
         &self,
         shared_channel: &SharedChannel,
-        unaccepted: &mut UnacceptedMessage,
+        unaccepted: &mut UnacceptedMessage<'_>,
         patience: Patience,
         joined: Option<Ticket>,
     ) -> Result<Option<Offer>, Status> {
@@ -267,7 +272,7 @@ impl Target {
     async fn wait_in_handler(
         &self,
         sender: &mut QueuedSender<'_>,
-        unaccepted: &mut UnacceptedMessage,
+        unaccepted: &mut UnacceptedMessage<'_>,
         patience: Patience,
     ) -> Result<bool, Status> {
         let node = &self.shared.node;
@@ -377,7 +382,7 @@ impl QueuedSender<'_> {
     fn poll_claim(
         &mut self,
         cx: &Context<'_>,
-        unaccepted: &mut UnacceptedMessage,
+        unaccepted: &mut UnacceptedMessage<'_>,
     ) -> Poll<Option<Offer>> {
         let claimed = self.claim(unaccepted);
         if claimed.is_ready() {
@@ -390,9 +395,10 @@ impl QueuedSender<'_> {
     }
 
     /// Makes one attempt of [`QueuedSender::poll_claim`], without registering a waker.
-    fn claim(&mut self, unaccepted: &mut UnacceptedMessage) -> Poll<Option<Offer>> {
+    fn claim(&mut self, unaccepted: &mut UnacceptedMessage<'_>) -> Poll<Option<Offer>> {
         let now = self.runtime.now();
-        let claimed = self.shared_channel.with(now, By::Sender, |channel, carrier| {
+        let tally = unaccepted.tally;
+        let claimed = self.shared_channel.with_tally(now, By::Sender, tally, |channel, carrier| {
             match (channel.standing(self.ticket), &*carrier) {
                 (Standing::Void, _) => return Poll::Ready(None),
                 (Standing::First, Carrier::Local | Carrier::Connection(_)) => {}
@@ -425,9 +431,10 @@ impl QueuedSender<'_> {
     /// No earlier handler may be waiting, and the message must fit the queue's byte limit. This
     /// handler must have waited for the stalled receiver (`has_waited`), unless another one
     /// recently has: only one handler waits per stall.
-    fn queue_stalled(&mut self, unaccepted: &mut UnacceptedMessage, has_waited: bool) -> bool {
+    fn queue_stalled(&mut self, unaccepted: &mut UnacceptedMessage<'_>, has_waited: bool) -> bool {
         let now = self.runtime.now();
-        let queued = self.shared_channel.with(now, By::Sender, |channel, _| {
+        let tally = unaccepted.tally;
+        let queued = self.shared_channel.with_tally(now, By::Sender, tally, |channel, _| {
             self.is_behind = channel.is_behind(self.ticket);
             let queues = !self.is_behind
                 && (has_waited || channel.is_stalled(now.mono))

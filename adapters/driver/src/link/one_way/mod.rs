@@ -2,3 +2,4 @@
 
 pub(crate) mod channels;
 pub(crate) mod shared_channel;
+pub(crate) mod tally;

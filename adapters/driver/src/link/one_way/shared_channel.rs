@@ -14,9 +14,10 @@ use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::rpc::Flush;
 use chinwag_core::__driver::rpc::channel::{Carrier, Channel};
 use chinwag_core::id::{Epoch, NodeId};
-use chinwag_core::rpc::{Loss, Lost, MailboxId, Trash};
+use chinwag_core::rpc::{Loss, MailboxId, Trash};
 use chinwag_core::time::{Instant, Now};
 
+use super::tally::{Owners, Tally};
 use crate::base::sync::{TaskWaker, WaitList, lock};
 use crate::base::watermark::Watermark;
 use crate::life::state::NodeState;
@@ -51,6 +52,7 @@ pub(crate) struct SharedChannel {
 
 struct State {
     channel: Channel,
+    owners: Owners,
     /// The link that carries the channel's messages. It may have stopped taking new ones.
     link: Option<Arc<Link>>,
     /// Whether the shared channel is closed. Senders must then look up or create another one.
@@ -73,8 +75,15 @@ pub(crate) enum By {
 impl SharedChannel {
     pub(super) fn new(node: &Arc<NodeState>, address: Address, first_number: u64) -> Self {
         let channel = Channel::new(&node.rpc, address.mailbox, first_number);
-        let state =
-            State { channel, link: None, is_closed: false, work: None, settled: 0, called: 0 };
+        let state = State {
+            channel,
+            owners: Owners::default(),
+            link: None,
+            is_closed: false,
+            work: None,
+            settled: 0,
+            called: 0,
+        };
         Self {
             address,
             node: node.clone(),
@@ -96,12 +105,25 @@ impl SharedChannel {
         by: By,
         change: impl FnOnce(&mut Channel, &mut Carrier<'_>) -> R,
     ) -> Option<R> {
+        self.with_tally(now, by, None, change)
+    }
+
+    /// Does the same as [`with`](Self::with), and records in `tally` the messages that `change`
+    /// adds.
+    #[inline]
+    pub(crate) fn with_tally<R>(
+        &self,
+        now: Now,
+        by: By,
+        tally: Option<&Arc<Tally>>,
+        change: impl FnOnce(&mut Channel, &mut Carrier<'_>) -> R,
+    ) -> Option<R> {
         let mut state = lock(&self.state);
         if state.is_closed {
             return None;
         }
 
-        let State { channel, link, .. } = &mut *state;
+        let State { channel, owners, link, .. } = &mut *state;
         let mut linked = link.as_ref().map(|link| (link, link.state.lock()));
         if let Some((_, linked)) = &mut linked {
             // The task of an idle channel must not keep the link from counting as idle.
@@ -124,7 +146,14 @@ impl SharedChannel {
             None if self.node.is_at(self.address.peer) => Carrier::Local,
             _ => Carrier::None,
         };
+        let next_number = channel.end();
         let result = change(channel, &mut carrier);
+        if let Some(tally) = tally
+            && channel.end() > next_number
+        {
+            owners.push(self.address.run, next_number..channel.end(), tally);
+        }
+
         channel.pump(now, &mut carrier);
         let is_connected = matches!(carrier, Carrier::Connection(_));
 
@@ -185,10 +214,15 @@ impl SharedChannel {
         let Address { peer, mailbox, .. } = self.address;
         // Record losses under the lock, so that a flush that sees a message settled also sees its
         // loss.
-        let losses: Vec<Lost> = std::iter::from_fn(|| state.channel.poll_loss()).collect();
-        losses.iter().for_each(|&lost| self.node.losses.add(peer, mailbox, lost));
+        let mut losses = Vec::new();
+        while let Some((lost, numbers)) = state.channel.poll_numbered_loss() {
+            state.owners.handle_loss(lost, &numbers);
+            self.node.losses.add(lost);
+            losses.push(lost);
+        }
 
         let settled = state.channel.settled();
+        state.owners.handle_settled(settled);
         let called = state.channel.called();
         let is_empty = settled == state.channel.end();
         state.settled = settled;

@@ -13,7 +13,7 @@ fn seeds(names: &[&str]) -> Seeds {
     for name in names {
         list.add((*name).into(), Source::of(name).expect("a host and a port"));
     }
-    let mut seeds = Seeds::new([addr(1), addr(1)]);
+    let mut seeds = Seeds::new(OwnAddresses { advertised: addr(1), bound: addr(1) });
     seeds.set_list(&list);
     seeds
 }

@@ -394,14 +394,15 @@ fn s5_9_5_a_leave_waits_so_long_for_a_silent_peer() {
 /// docs/protocol.md §4.15.7: if a node advertises another host's address, a refused connection
 /// there does not come from the node's kernel.
 #[test]
-fn refusals_count_only_at_an_address_of_the_own_host() {
+fn refusals_count_only_at_an_address_of_the_own_host_and_never_on_windows() {
     for is_own in [true, false] {
         let runtime = Arc::<FakeRuntime>::default();
         lock(&runtime.foreign).extend((!is_own).then_some(std::net::IpAddr::from([10, 0, 0, 9])));
         let start = Node::builder(1, ([10, 0, 0, 1], 1).into()).cluster("test").insecure();
         let start = start.advertise(([10, 0, 0, 9], 1).into()).start_on(runtime.clone());
         let node = runtime.block_on(start).expect("it starts");
-        assert_eq!(node.shared().membership(|it| it.config().refusals), Some(is_own));
+        let counts = is_own && !cfg!(windows);
+        assert_eq!(node.shared().membership(|it| it.config().refusals), Some(counts));
     }
 }
 

@@ -12,6 +12,7 @@ use futures_lite::future::{or, pending, yield_now};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
+use tokio::task::unconstrained;
 use tracing::{Instrument as _, Span};
 
 use super::{Keyspace, Written};
@@ -105,7 +106,7 @@ impl Keyspace {
 
         // A local read needs no plan, and boxes no future if the cache has the key.
         let _node = self.shared.replica.node_for_user().await?;
-        let mut documents = self.read_local(vec![key], timeout).await?;
+        let mut documents = unconstrained(self.read_local(vec![key], timeout)).await?;
         Ok(documents.pop().flatten())
     }
 
@@ -194,7 +195,7 @@ impl Keyspace {
         }
 
         // The receiver fails if the group's runner was dropped without an outcome.
-        if let Ok(outcome) = receiver.await {
+        if let Ok(outcome) = unconstrained(receiver).await {
             return Ok(outcome);
         }
         self.shared.replica.runtime().cooperate().await;

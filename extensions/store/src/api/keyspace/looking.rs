@@ -5,6 +5,7 @@ use std::ops::{Bound, RangeBounds};
 
 use futures_lite::future::yield_now;
 use futures_util::future::BoxFuture;
+use tokio::task::unconstrained;
 
 use super::Keyspace;
 use crate::model::document::{Document, Entry};
@@ -98,7 +99,7 @@ impl Keyspace {
         end: Bound<Key>,
         max: usize,
     ) -> BoxFuture<'_, Result<Page<Key>, ReadError>> {
-        Box::pin(async move { self.live_keys(start, &end, max).await })
+        Box::pin(unconstrained(async move { self.live_keys(start, &end, max).await }))
     }
 
     /// Returns the local replica's documents in `range`, in key order, without deleted keys. A page
@@ -123,7 +124,7 @@ impl Keyspace {
         end: Bound<Key>,
         max: usize,
     ) -> BoxFuture<'_, Result<Page<(Key, Document)>, ReadError>> {
-        Box::pin(async move {
+        Box::pin(unconstrained(async move {
             loop {
                 let keys = self.live_keys(start, &end, max).await?;
                 let page = self.documents_of(keys).await?;
@@ -133,7 +134,7 @@ impl Keyspace {
                     _ => return Ok(page),
                 }
             }
-        })
+        }))
     }
 
     /// Reads the documents of as many `keys` as fit into a page, and leaves out deleted ones.

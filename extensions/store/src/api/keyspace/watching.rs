@@ -11,6 +11,7 @@ use std::vec;
 use chinwag::Bytes;
 use chinwag::runtime::BoxFuture;
 use futures_lite::Stream;
+use tokio::task::unconstrained;
 
 use super::Keyspace;
 use crate::model::key::Key;
@@ -202,10 +203,10 @@ impl Watcher {
         }
 
         let Keyspace { shared, name, .. } = self.keyspace.clone();
-        Box::pin(async move {
+        Box::pin(unconstrained(async move {
             let part = shared.replica.documents.get_part(&name, &keys, PAGE_LEN_MAX).await;
             Some(part.map_err(ReadError::from))
-        })
+        }))
     }
 
     /// Returns the update of the `delivery`, and keeps the rest of `part` as the page.

@@ -12,6 +12,7 @@ use futures_lite::StreamExt as _;
 use futures_lite::future::or;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::SetOnce;
+use tokio::task::unconstrained;
 
 use super::finder::{Found, pause_after};
 use super::router::Router;
@@ -46,7 +47,7 @@ fn catch_up<'a>(
     signals: Option<&'a Signals>,
     timeout: Duration,
 ) -> BoxFuture<'a, Result<(), Status>> {
-    Box::pin(async move {
+    Box::pin(unconstrained(async move {
         let runtime = &router.peers.runtime;
         runtime.cooperate().await;
 
@@ -56,7 +57,7 @@ fn catch_up<'a>(
             Err(no_replica(router))
         };
         or(ended, runtime.scope(apply_acknowledged(router, timeout))).await
-    })
+    }))
 }
 
 async fn apply_acknowledged(router: &Arc<Router>, timeout: Duration) -> Result<(), Status> {

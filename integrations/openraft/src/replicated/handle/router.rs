@@ -17,6 +17,7 @@ use futures_lite::future::or;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
+use tokio::task::unconstrained;
 
 use super::catch_up::Rounds;
 use super::finder::{Finder, Found, ROUND_TIME, Reasons, pause_after};
@@ -199,7 +200,7 @@ impl Router {
         began: Instant,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<AnyValue, Status>> {
-        Box::pin(self.route(request, began, timeout))
+        Box::pin(unconstrained(self.route(request, began, timeout)))
     }
 
     /// Waits for a turn, and then calls the leader until the request succeeds, must not be

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chinwag::{Code, Status};
 use openraft::LogIdOptionExt;
+use tokio::task::unconstrained;
 
 use super::router::Router;
 use crate::network::BoxFuture;
@@ -43,13 +44,13 @@ fn read_stale(
     query: AnyValue,
     timeout: Duration,
 ) -> BoxFuture<'_, Result<AnyValue, Status>> {
-    Box::pin(async move {
+    Box::pin(unconstrained(async move {
         let runtime = &router.peers.runtime;
         let read = runtime.scope(read_copy(router, |state| state.query(query)));
 
         runtime.cooperate().await;
         runtime.timeout(timeout, read).await.map_err(|_| refusal(router, NO_COPY))?
-    })
+    }))
 }
 
 /// Waits until the local replica has a copy of the state, and runs `query` on it.

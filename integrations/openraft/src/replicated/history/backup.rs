@@ -13,6 +13,7 @@ use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::LogIdOptionExt;
 use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::task::unconstrained;
 
 use super::owner::Owner;
 use super::recovery::{BackupError, last_of};
@@ -54,7 +55,7 @@ pub(crate) fn backup(
     router: &Router,
     path: Option<PathBuf>,
 ) -> BoxFuture<'_, Result<Backup, BackupError>> {
-    Box::pin(async move {
+    Box::pin(unconstrained(async move {
         let replica = router.local().ok_or(BackupError::NoReplica)?;
         let member = replica.member.get().ok_or(BackupError::NoReplica)?;
         let runtime = member.node.runtime();
@@ -78,7 +79,7 @@ pub(crate) fn backup(
             }
             Err(_) => Err(BackupError::NoReplica),
         }
-    })
+    }))
 }
 
 /// Waits until the node's earlier backups have ended, for at most [`TURN_TIMEOUT`].

@@ -210,6 +210,13 @@ impl Leadership {
         self.has_heard_leader_within(self.timing.silence_max, now)
     }
 
+    /// Returns whether the replica has lacked a leader, or has been behind, for longer than an
+    /// election explains.
+    pub(crate) fn is_stale(&self, now: Instant) -> bool {
+        let election_max = self.timing.election_max;
+        !self.has_heard_leader_within(election_max, now) || !self.is_caught_up(now - election_max)
+    }
+
     /// Returns whether the state is under 4 s old. If all disks are slow, no replica would serve
     /// better than another. So it may be up to 16 s older while the leader's own writes are slow.
     pub(crate) fn is_caught_up(&self, now: Instant) -> bool {

@@ -12,6 +12,7 @@ use chinwag::{Code, NodeRuntime, Status};
 use futures_lite::future::or;
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
+use tokio::task::unconstrained;
 
 use super::slots::SharedSession;
 use super::table::SessionId;
@@ -170,7 +171,7 @@ impl<S: StateMachine> Sessions<S> {
             }
         });
 
-        let result = receiver.await;
+        let result = unconstrained(receiver).await;
         // After the node has ended, nothing above waits.
         self.runtime().cooperate().await;
         result.unwrap_or_else(|_| Err(ended()))
