@@ -35,6 +35,12 @@ impl Orders {
         Ok(self.0.registry.flush().await?)
     }
 
+    #[method(name = "route")]
+    async fn route(&self) -> Result<(), Status> {
+        let slots = self.0.leases.observe("nobody's", 1)?;
+        OrdersClient(slots.client("a")).get("a".into()).await.map(drop)
+    }
+
     #[method(name = "forward")]
     async fn forward(&self, cx: &Context) -> Result<(), Status> {
         OrdersClient(cx.client(1).without_timeout()).get("a".into()).await.map(drop)
@@ -63,6 +69,7 @@ fn a_caller_tells_an_outage_from_a_bad_request() {
         assert!(is_outage(announced));
         assert!(is_outage(orders.get("a".into()).await));
         assert!(is_outage(orders.forward().await));
+        assert!(orders.route().await.expect_err("no slot has a holder").is_outage());
 
         let too_long = "k".repeat(2_000);
         assert!(!is_outage(orders.put(too_long.clone()).await));

@@ -5,6 +5,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::reports::assert_says;
 use futures_lite::future::or;
+use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 
 use crate::group::{Group, VOTERS, host, id};
@@ -154,8 +155,14 @@ fn a_fresh_watch_fails_while_its_replica_is_cut_off_and_works_again_afterwards()
 
         // No change follows, and yet the watcher learns that it is fresh again.
         let mut failures = 0;
-        while fresh.next_fresh("a".into()).await.is_err() {
-            failures += 1;
+        loop {
+            // Most calls are dropped, as in a `select!` with a short tick.
+            let tick = world.run_for(millis(300)).map(|()| None);
+            match or(fresh.next_fresh("a".into()).map(Some), tick).await {
+                Some(Ok(_)) => break,
+                Some(Err(_)) => failures += 1,
+                None => assert!(world.now() - cut_at < secs(30)),
+            }
         }
         assert!((secs(20)..secs(30)).contains(&(world.now() - cut_at)));
         assert!((10..25).contains(&failures), "{failures}");
@@ -176,7 +183,6 @@ fn neither_an_idle_minute_nor_an_election_fails_a_fresh_watch() {
         let leader = host(group.on(0).report().await.expect("a leader").leader);
         let replica = group.on(if voters.len() > 1 { (leader + 1) % 3 } else { leader });
         replica.catch_up().await.expect("it has a leader");
-        world.run_for(secs(1)).await;
         let mut watcher = replica.watch();
         assert_eq!(watcher.next_fresh("a".into()).await, Ok(None));
 

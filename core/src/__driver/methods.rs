@@ -152,6 +152,7 @@ forward! {
     pub trait MembershipExt for Membership {
         fn take_refused_stamp(self: &mut Self) -> Option<(NodeId, TooFarAhead)>;
         fn is_alone(self: &Self) -> bool;
+        fn fetch_table(self: &mut Self, now: Now);
     }
 }
 

@@ -61,7 +61,7 @@ impl Retries {
             self.router.name(),
             self.last
         );
-        Status::never_ran(Code::Unavailable, message)
+        Status::never_ran(Code::Unavailable, message).in_outage()
     }
 }
 

@@ -172,6 +172,22 @@ fn a_cold_start_serves_keys_from_its_second_node_on_in_any_order_beside_a_dead_s
 }
 
 #[test]
+fn a_node_that_another_has_joined_serves_keys_as_soon_as_it_is_ready() {
+    check(0..3, |world| async move {
+        let hosts = bare(&world, 2).await;
+        let seeds = [0, 1].map(|host| format!("{}:9000", hosts[host].local_addr().ip()));
+        let seeds = seeds.each_ref().map(String::as_str);
+        let first = start_with_seeds(&world, &hosts, 0, &seeds).await;
+        world.run_for(secs(20)).await;
+
+        let _second = start_with_seeds(&world, &hosts, 1, &seeds).await;
+        first.ready(secs(5)).await.expect("it has a member");
+        let client = first.balanced().timeout(millis(50)).by_key("key");
+        server(&client).await.expect("it takes only round trips");
+    });
+}
+
+#[test]
 fn the_wait_ends_when_the_last_other_seed_is_removed() {
     check(0..1, |world| async move {
         let node = start_alone(&world, Seed::Unknown).await;

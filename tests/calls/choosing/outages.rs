@@ -155,12 +155,13 @@ fn a_subscription_goes_where_the_other_calls_of_its_key_go() {
         let stays = world.run_for(secs(3)).map(|()| None);
         assert!(matches!(or(call.next(), stays).await, Some(Err(_))));
 
-        // An outage of that method alone does not send the subscription away.
+        // An outage of that method alone ends the subscription, and sends it nowhere else.
         bank.set_ready();
         let (mut call, server) = follow().await;
         assert_eq!(server, 2);
         bank.set_waiting("it is closed");
         let stays = world.run_for(secs(10)).map(|()| None);
-        assert!(or(call.next(), stays).await.is_none());
+        assert!(matches!(or(call.next(), stays).await, Some(Err(_))));
+        assert_eq!(bank_servers(&client).await, [Err(Code::Unavailable); 3]);
     });
 }

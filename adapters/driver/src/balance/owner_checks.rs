@@ -40,8 +40,10 @@ pub(crate) struct Check {
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// A call by key would stay with the member, even if that lacks or refuses only the method.
+    /// A call by key would stay with the member, even if that lacks the method.
     Takes,
+    /// A call by key would stay with the member, which refuses the method for an unmet condition.
+    RefusesMethod,
     /// The member lacks the service.
     Lacks,
     /// The member is not ready, is leaving, or cannot be connected to.
@@ -144,7 +146,7 @@ impl Verdict {
         let Err(status) = result else { return Self::Takes };
         match status.code {
             Code::UnknownMethod => Self::Takes,
-            Code::Unavailable if partial_outage::is_marked(status) => Self::Takes,
+            Code::Unavailable if partial_outage::is_marked(status) => Self::RefusesMethod,
             Code::UnknownService => Self::Lacks,
             Code::Unavailable => Self::Unavailable,
             _ => Self::Unknown,

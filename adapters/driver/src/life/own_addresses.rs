@@ -1,6 +1,6 @@
 //! [`OwnAddresses`]: recognizes a seed that is the node itself.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 
 /// The addresses at which a node is reached.
 #[derive(Clone, Copy)]
@@ -12,15 +12,11 @@ pub(crate) struct OwnAddresses {
 impl OwnAddresses {
     /// Returns whether a dial to `addr` reaches this node.
     pub(crate) fn contains(self, addr: SocketAddr) -> bool {
-        let loopback = match self.bound.ip() {
-            IpAddr::V4(_) => IpAddr::from(Ipv4Addr::LOCALHOST),
-            IpAddr::V6(_) => IpAddr::from(Ipv6Addr::LOCALHOST),
-        };
-        let listens_everywhere = self.bound.ip().is_unspecified();
-
-        addr == self.advertised
-            || addr == self.bound
-            || (listens_everywhere && addr == SocketAddr::new(loopback, self.bound.port()))
+        let is_own_loopback = self.bound.ip().is_unspecified()
+            && addr.ip().is_loopback()
+            && addr.is_ipv4() == self.bound.is_ipv4()
+            && addr.port() == self.bound.port();
+        addr == self.advertised || addr == self.bound || is_own_loopback
     }
 
     /// Returns whether a seed with `addrs` names this node, and no other.
@@ -48,6 +44,7 @@ mod tests {
             ("[::1]:7", "[::1]:7 127.0.0.1:7", true),
             ("0.0.0.0:7", "[::1]:7 127.0.0.1:7", true),
             ("0.0.0.0:7", "10.0.0.1:7 [fd00::1]:7", true),
+            ("0.0.0.0:7", "127.0.1.1:7", true),
             ("0.0.0.0:7", "", false),
             ("0.0.0.0:7", "127.0.0.1:8", false),
             ("0.0.0.0:7", "10.0.0.1:7 10.0.0.2:7", false),

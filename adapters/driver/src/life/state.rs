@@ -11,6 +11,7 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rng::mix;
 use chinwag_core::rpc;
 use chinwag_core::rpc::config::{BRIEF_SLOTS, SLOTS_MAX};
+use chinwag_core::time::Instant;
 
 use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
 use crate::base::received_buffers::ReceivedBuffers;
@@ -82,6 +83,9 @@ pub(crate) struct NodeState {
     pub(crate) seed_waiters: WaitList,
     /// Whether the published view has ever included the member table of another node.
     pub(crate) has_member_table: AtomicBool,
+    /// Whether a call waits for that table, and the node's task has yet to ask a member for it.
+    pub(crate) wants_member_table: AtomicBool,
+    pub(crate) started_at: Instant,
     /// The metadata keys that `set_metadata` preserves. Lock this after the endpoint's lock.
     pub(crate) pinned: Mutex<BTreeSet<String>>,
     pub(crate) inbox: Inbox,
@@ -166,6 +170,8 @@ impl NodeState {
             seeds: Mutex::new(seeds),
             seed_waiters: WaitList::default(),
             has_member_table: AtomicBool::new(false),
+            wants_member_table: AtomicBool::new(false),
+            started_at: now.mono,
             pinned: Mutex::default(),
             inbox: Inbox::default(),
             life,

@@ -401,6 +401,21 @@ impl NodeTask {
         true
     }
 
+    /// Asks a member for its table if a call by key waits for that. A node that another has joined
+    /// has asked no seed, and would otherwise wait for its next regular exchange.
+    fn fetch_wanted_table(&self, now: Now) {
+        let is_wanted = &self.shared.node.wants_member_table;
+        if self.has_announced_answer || !is_wanted.load(Ordering::Acquire) {
+            return;
+        }
+
+        let mut endpoint = endpoint(&self.shared);
+        if endpoint.membership().is_joined() {
+            is_wanted.store(false, Ordering::Release);
+            endpoint.membership_mut().fetch_table(now);
+        }
+    }
+
     /// Ends the wait of the calls by key once a member has answered (`docs/protocol.md` §4.8.6).
     /// Call it after `publish`, so that they find its members in the view.
     fn announce_first_answer(&mut self) {
@@ -461,6 +476,7 @@ impl NodeTask {
             has_progressed |= self.look_up(now);
             has_progressed |= self.take_inbox(now);
             has_progressed |= self.receive(cx, now);
+            self.fetch_wanted_table(now);
             has_progressed |= self.tick(cx, now);
             has_progressed |= self.flush_datagrams(cx);
             has_progressed |= self.send(cx, now);

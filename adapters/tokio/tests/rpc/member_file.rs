@@ -60,6 +60,5 @@ async fn a_lone_node_is_ready_whatever_its_member_file_holds() {
     first.shutdown().await;
     let again = builder(1).member_file(&path).start().await.expect("started");
     assert!(again.health().is_ready(), "the members of the past are gone");
-    drop(former);
     assert_serves_keys(&again).await;
 }

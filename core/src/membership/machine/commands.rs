@@ -150,6 +150,12 @@ impl Membership {
         }
     }
 
+    /// Fetches a member's table now, and not at the next regular exchange.
+    pub(crate) fn fetch_table(&mut self, now: Now) {
+        self.notice_pause(now);
+        self.sync.hurry(now.mono);
+    }
+
     /// Starts leaving the cluster.
     /// [`Event::LeaveCompleted`](crate::membership::Event::LeaveCompleted) follows when enough
     /// members know. A second call changes nothing.

@@ -124,6 +124,11 @@ impl AntiEntropy {
         }
     }
 
+    /// Makes the next regular exchange due now, if those exchanges have started.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.due = self.due.map(|due| due.min(now));
+    }
+
     /// Schedules an exchange with the member `id` within `sync_interval_min`, because their tables
     /// probably differ. Does nothing if a member is already chosen.
     pub(crate) fn soon_with(&mut self, cx: &mut Context<'_>, id: NodeId) {

@@ -161,8 +161,8 @@ impl Status {
     }
 
     /// Returns whether the handler has failed because the store, the leases or the registry could
-    /// not serve it. The request was not at fault, so it may succeed later. The handler has run, so
-    /// repeat only a call that may run twice.
+    /// not serve it. The request was not at fault, so it may succeed later. Check
+    /// [`may_have_run`](Self::may_have_run) before you repeat it.
     ///
     /// The code does not show this, because it is usually `AppError`, as for the handler's own
     /// errors. The conversion of such an error into a `Status` sets the mark, as `?` in a handler

@@ -14,7 +14,7 @@ fn on_event(stack: &mut Stack, now: Now, event: Event) {
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let seeds = ["127.0.0.1:7001".parse()?];
+    let seeds = ["127.0.0.1:7001".parse()?, "127.0.0.1:7002".parse()?];
     std::thread::spawn(move || run(2, "127.0.0.1:7002", &seeds).expect("node 2 runs"));
     run(1, "127.0.0.1:7001", &seeds)
 }

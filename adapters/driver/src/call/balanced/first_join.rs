@@ -4,7 +4,7 @@
 //! other nodes do, mostly to itself.
 
 use std::future::poll_fn;
-use std::sync::atomic::Ordering::Acquire;
+use std::sync::atomic::Ordering::{Acquire, Release};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -20,6 +20,10 @@ use crate::shared::Shared;
 
 /// The longest wait of a call that has no time limit.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The time after the node's start in which its member file counts as a seed. The former members
+/// may all be gone. A live one answers within this time, also between continents.
+const MEMBER_FILE_WAIT: Duration = Duration::from_secs(1);
 
 /// Returns whether a call by key must wait.
 #[inline]
@@ -40,10 +44,15 @@ pub(super) async fn wait(
     let node = &shared.node;
     let until = deadline.unwrap_or_else(|| node.runtime.now().mono + WAIT_MAX);
 
+    node.wants_member_table.store(true, Release);
+    node.inbox.task_waker.wake();
+
     let mut registration = node.seed_waiters.registration();
+    let mut member_file = Alarm::new(&*node.runtime);
     let joined = poll_fn(|cx| {
         // Register before reading the state, so that no change is missed.
         registration.register(cx.waker());
+        _ = member_file.poll(cx, Some(node.started_at + MEMBER_FILE_WAIT));
         if is_awaited(shared) { Poll::Pending } else { Poll::Ready(()) }
     });
     if Alarm::new(&*node.runtime).race(until, joined).await.is_some() {
@@ -68,6 +77,7 @@ fn may_have_cluster(Shared { node, .. }: &Shared) -> bool {
         return false;
     }
 
+    let is_starting = || node.runtime.now().mono < node.started_at + MEMBER_FILE_WAIT;
     let seeds = lock(&node.seeds);
-    seeds.has_foreign_seed(node.own_addresses()) || seeds.is_trying_member_file()
+    seeds.has_foreign_seed(node.own_addresses()) || (seeds.is_trying_member_file() && is_starting())
 }

@@ -116,7 +116,13 @@ impl Review<'_> {
             return Some("the called node is leaving".to_owned());
         }
 
-        let rivals = self.rivals(open, open.key.as_ref()?);
+        let key = open.key.as_ref()?;
+        // The key stays, but the subscriber must learn that its values may be outdated.
+        if self.verdict(open, open.member) == Some(Verdict::RefusesMethod) {
+            return Some("a condition that it needs is unmet on the key's owner".to_owned());
+        }
+
+        let rivals = self.rivals(open, key);
         let owner = rivals.iter().find(|rival| self.would_take_call(open, **rival))?;
         Some(format!("its key has moved to node {owner}"))
     }
@@ -158,7 +164,8 @@ impl Review<'_> {
     }
 
     fn would_take_call(&self, open: &OpenSubscription, rival: NodeId) -> bool {
-        self.verdict(open, rival) == Some(Verdict::Takes) && !self.is_silent(rival)
+        matches!(self.verdict(open, rival), Some(Verdict::Takes | Verdict::RefusesMethod))
+            && !self.is_silent(rival)
     }
 
     /// Returns the latest verdict on the method of `open` at `member`. One from before the opening

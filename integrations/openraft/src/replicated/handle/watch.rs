@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use chinwag::Status;
+use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 use tokio::task::unconstrained;
 
@@ -24,7 +25,8 @@ impl<S: StateMachine> Replicated<S> {
     /// Returns a watcher of this handle's replica, a voter or a
     /// [learner](crate::Settings::learner).
     pub fn watch(&self) -> Watcher<S> {
-        Watcher { handle: self.clone(), last: Last::Nothing }
+        let quiet_until = self.router.peers.runtime.now().mono + CHECK_EVERY;
+        Watcher { handle: self.clone(), seen: None, quiet_until }
     }
 }
 
@@ -34,23 +36,17 @@ impl<S: StateMachine> Replicated<S> {
 /// It queues nothing. So a slow watcher skips to the newest state, and never delays `apply`.
 pub struct Watcher<S: StateMachine> {
     handle: Replicated<S>,
-    last: Last,
+    /// The number of changes in the state that was read last.
+    seen: Option<u64>,
+    /// The time before which `next_fresh` does not fail, so that a caller's loop does not spin. It
+    /// also lets a replica that has just started notice its leader.
+    quiet_until: Instant,
 }
 
-/// The result of a watcher's last call.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Last {
-    Nothing,
-    /// It has read a state with this number of changes.
-    Answered(u64),
-    /// [`Watcher::next_fresh`] has failed.
-    Failed,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum WhileStale {
     Wait,
-    Fail,
+    FailFrom(Instant),
 }
 
 impl<S: StateMachine> Watcher<S> {
@@ -78,9 +74,12 @@ impl<S: StateMachine> Watcher<S> {
     /// # Errors
     /// `Unavailable` while the replica is stale, and the errors of `next`.
     pub async fn next_fresh(&mut self, query: S::Query) -> Result<S::Answer, Status> {
-        let result = self.read(query, WhileStale::Fail).await;
+        let result = self.read(query, WhileStale::FailFrom(self.quiet_until)).await;
         if result.is_err() {
-            self.last = Last::Failed;
+            let runtime = &self.handle.router.peers.runtime;
+            runtime.sleep_until(self.quiet_until).await;
+            self.quiet_until = runtime.now().mono + CHECK_EVERY;
+            self.seen = None;
         }
         result
     }
@@ -91,10 +90,10 @@ impl<S: StateMachine> Watcher<S> {
         while_stale: WhileStale,
     ) -> Result<S::Answer, Status> {
         let Replicated { router, signals, .. } = &self.handle;
-        let read = next(router, signals.as_deref(), self.last, while_stale, AnyValue::new(query));
+        let read = next(router, signals.as_deref(), self.seen, while_stale, AnyValue::new(query));
         let (count, answer) = read.await?;
 
-        self.last = Last::Answered(count);
+        self.seen = Some(count);
         Ok(answer.downcast())
     }
 }
@@ -105,12 +104,12 @@ impl<S: StateMachine> fmt::Debug for Watcher<S> {
     }
 }
 
-/// Answers `query` from a state that is newer than the `last`, and returns its number of changes.
+/// Answers `query` from a state with more than `seen` changes, and returns their number too.
 #[inline(never)]
 fn next<'a>(
     router: &'a Router,
     signals: Option<&'a Signals>,
-    last: Last,
+    seen: Option<u64>,
     while_stale: WhileStale,
     query: AnyValue,
 ) -> BoxFuture<'a, Result<(u64, AnyValue), Status>> {
@@ -118,45 +117,50 @@ fn next<'a>(
         let runtime = &router.peers.runtime;
         runtime.cooperate().await;
 
-        // A caller's loop must not spin, whatever the error was.
-        if last == Last::Failed {
-            runtime.sleep(CHECK_EVERY).await;
-        }
-
         let signals = signals.ok_or_else(|| no_replica(router))?;
         let ended = async {
             signals.ended.wait().await;
             Err(no_replica(router))
         };
-        let read = runtime.scope(read_changed(router, last, query));
+        let read = runtime.scope(read_changed(router, seen, query));
         match while_stale {
             WhileStale::Wait => or(ended, read).await,
-            WhileStale::Fail => or(ended, or(fail_when_stale(router), read)).await,
+            WhileStale::FailFrom(at) => or(ended, unless_stale(router, at, read)).await,
         }
     }))
 }
 
-async fn fail_when_stale<T>(router: &Router) -> Result<T, Status> {
+/// Awaits `read`, but fails if the replica is stale at the time `from` or later.
+async fn unless_stale<T>(
+    router: &Router,
+    from: Instant,
+    read: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
     let runtime = &router.peers.runtime;
-    loop {
+    let is_stale = || {
         let replica = router.local().ok_or_else(|| no_replica(router))?;
-        if replica.shared.leadership().is_stale(runtime.now().mono) {
-            return Err(refusal(router, STALE));
-        }
-
-        // The replica may end during the pause, and this wait must not keep it alive.
-        drop(replica);
-        runtime.sleep(CHECK_EVERY).await;
+        Ok::<_, Status>(replica.shared.leadership().is_stale(runtime.now().mono))
+    };
+    if is_stale()? {
+        runtime.sleep_until(from).await;
     }
+
+    let fail = async {
+        while !is_stale()? {
+            runtime.sleep(CHECK_EVERY).await;
+        }
+        Err(refusal(router, STALE))
+    };
+    or(fail, read).await
 }
 
 async fn read_changed(
     router: &Router,
-    last: Last,
+    seen: Option<u64>,
     query: AnyValue,
 ) -> Result<(u64, AnyValue), Status> {
     let changes = router.local().ok_or_else(|| no_replica(router))?.shared.changes.clone();
-    if let Last::Answered(seen) = last {
+    if let Some(seen) = seen {
         // A replica that was removed gets no more changes, and must not seem merely idle.
         while router.peers.runtime.timeout(CHECK_EVERY, changes.after(seen)).await.is_err() {
             member_with_copy(router).await?;

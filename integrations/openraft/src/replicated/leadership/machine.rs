@@ -214,7 +214,10 @@ impl Leadership {
     /// election explains.
     pub(crate) fn is_stale(&self, now: Instant) -> bool {
         let election_max = self.timing.election_max;
-        !self.has_heard_leader_within(election_max, now) || !self.is_caught_up(now - election_max)
+        // A replica that has just started does not know the age of its state yet.
+        let is_behind =
+            self.contact.complete_at.is_some() && !self.is_caught_up(now - election_max);
+        is_behind || !self.has_heard_leader_within(election_max, now)
     }
 
     /// Returns whether the state is under 4 s old. If all disks are slow, no replica would serve
