@@ -45,6 +45,7 @@ struct Arguments {
     root: Option<Path>,
     name: Option<LitStr>,
     is_strict: bool,
+    is_open_to_guests: bool,
     has_own_mailbox: bool,
     handlers_max: Option<Expr>,
     needs: Option<ExprArray>,
@@ -86,13 +87,17 @@ impl Arguments {
                 self.is_strict = true;
                 Ok(())
             }
+            "guests" => {
+                self.is_open_to_guests = true;
+                Ok(())
+            }
             "own_mailbox" => {
                 self.has_own_mailbox = true;
                 Ok(())
             }
             _ => Err(meta.error(
                 "unknown argument: expected `name`, `strict`, `own_mailbox`, `handlers_max`, \
-                 `needs` or `crate`",
+                 `needs`, `guests` or `crate`",
             )),
         });
         parser.parse2(tokens)?;
@@ -197,6 +202,7 @@ impl Service {
             }
         });
         let needs = arguments.needs.as_ref().map(needs_constant);
+        let guests = arguments.is_open_to_guests.then(guests_constant);
         let (parameters, _, bounds) = generics.split_for_impl();
         let enrolments = calls.iter().map(Call::enrolment);
         let methods = calls.iter().map(|call| call.marker(root));
@@ -208,6 +214,7 @@ impl Service {
                 const HAS_OWN_MAILBOX: bool = #has_own_mailbox;
                 #limit
                 #needs
+                #guests
                 fn methods(__methods: &mut #root::server::Methods<Self>) { #(#enrolments)* }
             }
             #(#methods)*
@@ -233,6 +240,11 @@ impl Service {
 /// The constant `NEEDS` of a service or a handler.
 fn needs_constant(names: &ExprArray) -> TokenStream {
     quote! { const NEEDS: &'static [&'static ::core::primitive::str] = &#names; }
+}
+
+/// The constant that opens a service or a handler to guests.
+fn guests_constant() -> TokenStream {
+    quote! { const IS_OPEN_TO_GUESTS: bool = true; }
 }
 
 /// The function as the uninhabited `Never` implements it.

@@ -188,7 +188,7 @@ pub mod __private {
 /// (`docs/protocol.md` §5.13, §2.6).
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing {
-    pub use crate::secure::fuzzing::{Encryption, seal};
+    pub use crate::secure::fuzzing::{Encryption, posing_as_member, seal};
 }
 
 pub use base::{limits, runtime};
@@ -258,6 +258,7 @@ pub mod cluster {
 
 /// The traits that `#[service]` implements, and interceptors.
 pub mod server {
+    pub use crate::base::proof::Proof;
     pub use crate::serve::context::Caller;
     pub use crate::serve::service::{Handler, Methods, Service, StreamHandler};
     pub use crate::stats::counters::Role;

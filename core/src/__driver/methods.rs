@@ -14,8 +14,8 @@ use crate::id::NodeId;
 use crate::membership::{self, Destination, Membership};
 use crate::rpc::channel::{Label, MailboxId, Origin, Receipt, Token};
 use crate::rpc::{
-    CallId, Connection, Distrust, Event, Flush, Hello, PeerHello, Priority, RefusedCalls,
-    RequestCharge, RequestError, Side, Status,
+    CallId, Connection, Distrust, Event, Flush, GuestBudget, Hello, PeerHello, Priority,
+    RefusedCalls, RequestCharge, RequestError, Side, Status,
 };
 use crate::select::Topology;
 use crate::time::{Instant, Now};
@@ -43,6 +43,7 @@ macro_rules! forward {
 
 forward! {
     pub trait ConnectionExt for Connection {
+        fn confine_guest(self: &mut Self, budget: &GuestBudget);
         fn shut_out(self: &mut Self, now: Now);
         fn shut_out_for(self: &mut Self, now: Now, why: Distrust);
         fn shut_out_by_peer(self: &Self) -> Option<Distrust>;
@@ -114,6 +115,13 @@ forward! {
             from: Option<SocketAddr>,
             idle_since: impl Fn(ConnectionId) -> Option<Instant>,
         ) -> Result<ConnectionId, NoConnection>;
+        fn handle_guest(
+            self: &mut Self,
+            now: Instant,
+            id: ConnectionId,
+            guest: NodeId,
+            idle_since: impl Fn(ConnectionId) -> Option<Instant>,
+        ) -> Result<(), NoConnection>;
         fn close_idle_stranger(
             self: &mut Self,
             now: Instant,

@@ -87,6 +87,11 @@ impl SharedHlc {
         Ok(())
     }
 
+    /// Returns whether `remote` is at most half of `drift_max` ahead of `wall`.
+    pub(crate) fn is_within_half_drift(&self, wall: WallTime, remote: Timestamp) -> bool {
+        ahead(remote, wall) <= Duration::from_micros(self.limits.drift_max_micros / 2)
+    }
+
     /// Returns the greatest timestamp issued or observed, or 0 on a new clock.
     pub fn last(&self) -> Timestamp {
         Timestamp::from_raw(self.last.load(Relaxed)).min(Timestamp::MAX)

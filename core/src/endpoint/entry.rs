@@ -30,6 +30,8 @@ pub(super) struct Entry {
     /// The member whose calls may be routed over this connection. `None` while that is unknown, and
     /// for a guest (a caller that is not a member).
     pub(super) member: Option<NodeId>,
+    /// The id in the peer's certificate, if that is a guest's.
+    pub(super) guest: Option<NodeId>,
     /// Whether the connection still takes new calls.
     pub(super) is_usable: bool,
     /// The time from which the connection counts as working, so that its end causes no dial backoff

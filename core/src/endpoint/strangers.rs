@@ -41,13 +41,13 @@ pub(super) fn admit(
     host: Option<Host>,
     strangers: impl Iterator<Item = Option<Host>>,
 ) -> Admission {
-    let per_host_max = (connections_max / 8).max(STRANGERS_MIN);
+    let per_host_max = per_host_max(connections_max);
     // Fast path: with so few connections, no limit can be reached.
     if connections < per_host_max.min(connections_max) {
         return Admission::Free;
     }
 
-    let strangers_max = (connections_max / 2).max(STRANGERS_MIN);
+    let strangers_max = strangers_max(connections_max);
     let mut stranger_count = 0;
     let mut same_host_count = 0;
     for stranger in strangers {
@@ -63,6 +63,16 @@ pub(super) fn admit(
     } else {
         Admission::Free
     }
+}
+
+/// Returns the most connections of all strangers together.
+pub(super) fn strangers_max(connections_max: usize) -> usize {
+    (connections_max / 2).max(STRANGERS_MIN)
+}
+
+/// Returns the most connections of the strangers on one host.
+pub(super) fn per_host_max(connections_max: usize) -> usize {
+    (connections_max / 8).max(STRANGERS_MIN)
 }
 
 #[cfg(test)]

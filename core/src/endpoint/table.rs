@@ -18,7 +18,7 @@ use super::action::{Action, Close, ConnectionId, NoConnection, WrongPeer};
 use super::backoffs::{Backoffs, Reach};
 use super::entry::{Entry, HeldRun};
 use super::limits::{DIALS_CROSS_WITHIN, STRANGER_IDLE_MIN, WORKED_AFTER};
-use super::strangers::{Admission, Host, admit};
+use super::strangers::{Admission, Host, admit, per_host_max, strangers_max};
 use crate::id::{Epoch, NodeId};
 use crate::membership::{Destination, Event, Member};
 use crate::rpc::{Hello, PeerHello};
@@ -275,6 +275,40 @@ impl Table {
         }
 
         self.add(None, from)
+    }
+
+    /// Records that the peer of connection `id` has shown the certificate of `guest`. Such peers
+    /// get half of each limit on strangers, because a member's new connection is a stranger's too
+    /// until its hello (`docs/protocol.md` §5.19.5). At a limit, evicts an idle one of them.
+    ///
+    /// # Errors
+    /// [`NoConnection`]: close the stream.
+    pub(crate) fn handle_guest(
+        &mut self,
+        now: Instant,
+        id: ConnectionId,
+        guest: NodeId,
+        idle_since: impl Fn(ConnectionId) -> Option<Instant>,
+    ) -> Result<(), NoConnection> {
+        let host = self.get(id).ok_or(NoConnection::Closed)?.host();
+        let per_host_max = per_host_max(self.connections_max);
+
+        // The narrow limits come first, because an eviction for them also counts for the last one.
+        let limits: [(usize, &dyn Fn(&Entry) -> bool); 3] = [
+            (per_host_max / 2, &|entry| entry.guest == Some(guest)),
+            (per_host_max / 2, &|entry| entry.guest.is_some() && entry.host() == host),
+            (strangers_max(self.connections_max) / 2, &|entry| entry.guest.is_some()),
+        ];
+        for (max, is_counted) in limits {
+            let count = self.entries.values().filter(|entry| is_counted(entry)).count();
+            let idle = |entry: &Entry| if is_counted(entry) { idle_since(entry.id) } else { None };
+            if count >= max && !self.displace(now, idle) {
+                return Err(NoConnection::TooMany);
+            }
+        }
+
+        self.entries.entry(id).and_modify(|entry| entry.guest = Some(guest));
+        Ok(())
     }
 
     /// Closes the non-member connection that has been idle longest, if it has been idle for
@@ -541,6 +575,7 @@ impl Table {
             from,
             peer: None,
             member: None,
+            guest: None,
             is_usable: true,
             has_worked_at: Instant::FAR_FUTURE,
             is_judged: false,

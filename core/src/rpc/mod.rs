@@ -37,6 +37,7 @@ mod types;
 mod wire;
 
 pub use channel::{Lost, MailboxId};
+pub(crate) use connection::guest::GuestBudget;
 pub use connection::{Connection, Side};
 pub use flow::budget::Budget;
 pub(crate) use flow::receive_budgets::RequestCharge;
@@ -68,6 +69,7 @@ pub use wire::transmit::{SLICES_MAX, Transmit};
 
 /// The items that only chinwag's own crates use, through [`crate::__driver`].
 pub(crate) mod internal {
+    pub use super::connection::guest::{GUEST_SHARE_DIVISOR, GuestBudget};
     pub use super::flow::receive_budgets::RequestCharge;
     pub use super::recv::handler_queue::{Admission, HandlerQueue};
     pub use super::recv::refusals::RefusedCalls;

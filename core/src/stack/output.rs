@@ -52,7 +52,9 @@ pub enum Output {
     ///
     /// If your nodes use certificates, call `membership_mut().set_certified`, so that the stack
     /// emits this output with each peer's id. Check the id with `chinwag::secure::Session::may_be`,
-    /// and pass the result to `handle_verified`.
+    /// and pass the result to `handle_verified`. A stack takes every verified peer for a member
+    /// if its hello says so. So never verify a guest's certificate, whose URI ends with `guest/ID`.
+    /// A `Session` has refused those in its handshake.
     Verify(SocketId, NodeId),
     /// Pass this event to the user.
     Event(Event),

@@ -175,6 +175,7 @@ impl Voting {
         set.map_or(Candidacy::Absent, |set| set.candidacy())
     }
 
+    #[method(guests)]
     async fn hints(&self, ask: View<AskHints>) -> Result<Vec<Option<NodeId>>, Status> {
         let Some(set) = self.set(&ask.name).filter(|set| set.count == ask.count) else {
             return Err(Status::new(Code::AppError, "this node does not use these slots"));
@@ -185,6 +186,7 @@ impl Voting {
         Ok(slots.map(|slot| hint(slot.to_native())).collect())
     }
 
+    #[method(guests)]
     async fn holdings(&self, ask: View<AskHoldings>) -> Vec<Holding> {
         let Some(set) = self.set(&ask.name).filter(|set| set.count == ask.count) else {
             return vec![Holding::NotHeld(None); ask.slots.len().min(SLOTS_MAX as usize)];

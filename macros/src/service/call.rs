@@ -12,7 +12,7 @@ use syn::{
 use super::attributes::Case;
 use super::reply::{self, Reply};
 use super::request::Request;
-use super::{Block, Service, needs_constant};
+use super::{Block, Service, guests_constant, needs_constant};
 use crate::arguments::{is_deprecated, key, named, set};
 use crate::types::{arguments, bare, is_plain, name, placed};
 use crate::wire::Wire;
@@ -30,6 +30,7 @@ pub(super) struct Call {
     pub(super) is_one_way: bool,
     is_long: bool,
     is_serial: bool,
+    is_open_to_guests: bool,
     /// The names of the node's conditions that the method needs.
     needs: Option<ExprArray>,
     is_deprecated: bool,
@@ -62,6 +63,7 @@ impl Call {
             is_one_way: false,
             is_long: false,
             is_serial: false,
+            is_open_to_guests: false,
             needs: None,
             is_deprecated: is_deprecated(attributes),
             arguments: Vec::new(),
@@ -107,6 +109,7 @@ impl Call {
                     "one_way" => self.is_one_way = true,
                     "long" => self.is_long = true,
                     "serial" => self.is_serial = true,
+                    "guests" => self.is_open_to_guests = true,
                     "needs" => set(&mut self.needs, &meta)?,
                     "marker" => set(&mut marker, &meta)?,
                     "incoming" | "outgoing" => {
@@ -117,7 +120,7 @@ impl Call {
                         return Err(meta.error(
                             "unknown argument: expected `name`, `idempotent`, `error`, `reply`, \
                              `marker`, `chunk_len_max`, `subscription`, `one_way`, `serial`, \
-                             `long` or `needs`",
+                             `long`, `needs` or `guests`",
                         ));
                     }
                 }
@@ -246,6 +249,7 @@ impl Call {
         let result = placed(result, self.output);
         let serial = self.is_serial.then(|| quote! { const IS_SERIAL: bool = true; });
         let needs = self.needs.as_ref().map(needs_constant);
+        let guests = self.is_open_to_guests.then(guests_constant);
         let signature = self.signature(root, &reply);
         let deprecated = self.is_deprecated.then(|| quote!(#[allow(deprecated)]));
         let handle = Ident::new("handle", ident.span());
@@ -257,6 +261,7 @@ impl Call {
                 const IS_LONG: bool = #is_long;
                 #serial
                 #needs
+                #guests
                 #signature
                 async fn #handle(
                     &self,

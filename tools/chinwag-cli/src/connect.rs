@@ -24,7 +24,7 @@ use crate::session::Failure;
 pub(crate) async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
     let headers = SendHeaders::parse(&cluster.headers)?;
     let files = CertificateFiles::of(&cluster.certificate)?;
-    let secrets = secrets(cluster, files.certificates.is_some())?;
+    let secrets = secrets(cluster)?;
     let former = FormerMembers::default();
 
     let begun = Instant::now();
@@ -53,13 +53,7 @@ pub(crate) async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
 }
 
 /// Reads the secrets. Each file is read once, because it may be a pipe.
-fn secrets(cluster: &Cluster, has_certificate: bool) -> Result<Vec<Secret>, Failure> {
-    if cluster.secrets.is_empty() && has_certificate {
-        // With certificates, the secret protects only datagrams. A guest sends none, so any secret
-        // works.
-        let any = Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
-        return Ok(vec![any]);
-    }
+fn secrets(cluster: &Cluster) -> Result<Vec<Secret>, Failure> {
     cluster.secrets.iter().map(|file| read_secret(file)).collect()
 }
 

@@ -103,9 +103,8 @@ impl Group {
         if !others.is_empty() {
             why += &format!("; there are: {others}");
         }
-        let unknown = session.names().list(&Vec::from_iter(survey.unknown()));
-        if !unknown.is_empty() {
-            why += &format!("; these lack the extension `Admin`: {unknown}");
+        for (reason, ids) in survey.unknown_by_reason() {
+            why += &format!("; no report from {}: {reason}", session.names().list(&ids));
         }
         Err(Failure::Refused(why))
     }

@@ -203,8 +203,11 @@ pub(crate) fn any_answered<R>(
 
 /// Returns whether the error came from the member itself, which shows that it is reachable.
 pub(crate) fn is_answer(status: &Status) -> bool {
-    use Code::{AppError, SchemaMismatch, UnknownMethod, UnknownService};
-    matches!(status.code, AppError | SchemaMismatch | UnknownMethod | UnknownService)
+    use Code::{AppError, PermissionDenied, SchemaMismatch, UnknownMethod, UnknownService};
+    matches!(
+        status.code,
+        AppError | PermissionDenied | SchemaMismatch | UnknownMethod | UnknownService
+    )
 }
 
 /// Returns whether the member is running, but has no connection with the tool because their secrets
@@ -240,6 +243,7 @@ pub(crate) fn reason(status: &Status) -> String {
             "it has another version of chinwag-admin than this tool".into()
         }
         Code::AppError => status.message.clone(),
+        Code::PermissionDenied => format!("it refuses this caller: {}", status.message),
         _ => status.to_string(),
     }
 }

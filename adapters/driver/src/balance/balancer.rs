@@ -550,6 +550,8 @@ impl Outcome {
     pub(crate) fn of(status: &Status) -> Self {
         match status.code {
             Code::AppError | Code::TooLarge | Code::Cancelled => Self::RequestError,
+            // Only a handler's own refusal may have run. It is no sign of a sick member.
+            Code::PermissionDenied if status.may_have_run() => Self::RequestError,
             Code::DeadlineExceeded | Code::Overloaded if status.never_sent() => Self::Abandoned,
             Code::DeadlineExceeded => Self::Unanswered,
             code if code == Code::Overloaded || status.may_have_run() => Self::Failure,

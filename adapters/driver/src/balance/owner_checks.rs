@@ -140,7 +140,7 @@ impl Verdict {
     /// Returns the verdict of a check that has ended with `result`.
     pub(crate) fn of(result: &Result<(), Status>) -> Self {
         match result.as_ref().map_err(|status| status.code) {
-            Ok(()) | Err(Code::UnknownMethod) => Self::Takes,
+            Ok(()) | Err(Code::UnknownMethod | Code::PermissionDenied) => Self::Takes,
             Err(Code::UnknownService) => Self::Lacks,
             Err(Code::Unavailable) => Self::Unavailable,
             Err(_) => Self::Unknown,

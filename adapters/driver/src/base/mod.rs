@@ -10,6 +10,7 @@ pub(crate) mod observer;
 pub(crate) mod pipe;
 pub(crate) mod point;
 mod primitives;
+pub(crate) mod proof;
 pub(crate) mod received_buffers;
 pub mod runtime;
 pub(crate) mod sharded;

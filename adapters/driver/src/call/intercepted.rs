@@ -39,6 +39,7 @@ impl Target {
             method: request.method,
             peer: self.peer,
             is_guest: self.shared.node.is_guest,
+            proof: self.shared.node.proof(),
             is_one_way,
             headers: std::mem::take(&mut request.headers),
             deadline,

@@ -124,7 +124,8 @@ impl Target {
 
         let &OutboundRequest { service, method, fingerprint, .. } = request;
         let name = MethodName { service, method, fingerprint };
-        let found = shared.registry.find(name).and_then(|method| shaped(method, shape));
+        let proof = shared.node.proof();
+        let found = shared.registry.find(name, proof).and_then(|method| shaped(method, shape));
         let registered = found
             .inspect_err(|status| shared.registry.count_refused_calls(name, status.code, 1))?;
         registered.about().meter.received(request.len());
@@ -132,7 +133,7 @@ impl Target {
         let node = &shared.node;
         let epoch = node.epoch();
         let addr = node.addr();
-        let caller = Caller { id: node.id, epoch, addr, is_guest: node.is_guest };
+        let caller = Caller { id: node.id, epoch, addr, is_guest: node.is_guest, proof };
 
         let stamp = shared.node.clock.tick(now.wall);
         let headers = request.headers.clone();

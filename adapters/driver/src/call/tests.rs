@@ -151,7 +151,7 @@ fn a_look_up_keeps_the_methods_with_higher_numbers() {
     let mut cache = MethodCache::default();
     for id in [3, 1] {
         let name = MethodName { service: "water", method: "dive", fingerprint };
-        assert!(cache.find(&registry, id, name).is_ok());
+        assert!(cache.find(&registry, id, name, crate::base::proof::Proof::Nothing).is_ok());
     }
     assert!(cache.meter(3).is_some());
 }

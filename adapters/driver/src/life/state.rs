@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use chinwag_core::__driver::rpc::{GUEST_SHARE_DIVISOR, GuestBudget};
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rng::mix;
@@ -14,6 +15,7 @@ use chinwag_core::rpc::config::{BRIEF_SLOTS, SLOTS_MAX};
 use chinwag_core::time::Instant;
 
 use crate::base::limits::{HANDLER_HELD, HANDLERS_MIN};
+use crate::base::proof::Proof;
 use crate::base::received_buffers::ReceivedBuffers;
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
 use crate::base::streak::Streak;
@@ -51,12 +53,16 @@ pub(crate) struct NodeState {
     limits_unsent: bool,
     /// The memory budget that all connections share for holding their peers' data.
     pub(crate) budget: Arc<rpc::Budget>,
+    /// The part of `budget` for the holders of guests' certificates.
+    pub(crate) guest_budget: GuestBudget,
     pub(crate) received_buffers: ReceivedBuffers,
     /// The number of pending handlers of peers' calls, over all connections.
     handlers: AtomicUsize,
     /// The number of `handlers` that are [background
     /// streams](crate::server::StreamHandler::IS_BACKGROUND).
     background_handlers: AtomicUsize,
+    /// The number of `handlers` that serve the holders of guests' certificates.
+    guest_handlers: AtomicUsize,
     handlers_max: usize,
     /// A random number sent in every hello. Peers use it to find their record of this node's
     /// one-way messages across connections (docs/protocol.md §5.6.4).
@@ -136,6 +142,8 @@ impl NodeState {
         let now = runtime.now();
         let coarse_wall = AtomicU64::new(now.wall.as_nanos());
         let life = Life::new(&rpc);
+        let budget = rpc::Budget::new(held_max);
+        let guest_budget = GuestBudget::new(&budget, &rpc);
         Self {
             tasks: Scope::new(runtime.clone(), life.clone(), id),
             runtime,
@@ -148,7 +156,8 @@ impl NodeState {
             security,
             rpc,
             limits_unsent,
-            budget: rpc::Budget::new(held_max),
+            budget,
+            guest_budget,
             received_buffers: ReceivedBuffers::default(),
             nonce: mix(!seed ^ mix(epoch.get())),
             one_ways_in: Unfinished::new(life.clone()),
@@ -159,6 +168,7 @@ impl NodeState {
             quick_calls: Streak::default(),
             handlers: AtomicUsize::new(0),
             background_handlers: AtomicUsize::new(0),
+            guest_handlers: AtomicUsize::new(0),
             handlers_max: (held_max / HANDLER_HELD).max(HANDLERS_MIN),
             clock,
             coarse_wall,
@@ -188,8 +198,17 @@ impl NodeState {
         self.handlers.load(Ordering::SeqCst) >= limit
     }
 
+    /// Returns whether the holders of guests' certificates have their whole share of the handlers
+    /// (docs/protocol.md §5.19.6).
+    pub(crate) fn are_guest_handlers_full(&self) -> bool {
+        self.guest_handlers.load(Ordering::SeqCst) >= self.handlers_max / GUEST_SHARE_DIVISOR
+    }
+
     #[inline]
-    pub(crate) fn begin_handler(&self, is_background: bool) {
+    pub(crate) fn begin_handler(&self, is_background: bool, caller: Proof) {
+        if caller.is_confined() {
+            self.guest_handlers.fetch_add(1, Ordering::SeqCst);
+        }
         self.handlers.fetch_add(1, Ordering::SeqCst);
         if is_background {
             self.background_handlers.fetch_add(1, Ordering::SeqCst);
@@ -197,7 +216,10 @@ impl NodeState {
     }
 
     #[inline]
-    pub(crate) fn end_handler(&self, is_background: bool) {
+    pub(crate) fn end_handler(&self, is_background: bool, caller: Proof) {
+        if caller.is_confined() {
+            self.guest_handlers.fetch_sub(1, Ordering::SeqCst);
+        }
         if is_background {
             self.background_handlers.fetch_sub(1, Ordering::SeqCst);
         }
@@ -230,6 +252,11 @@ impl NodeState {
     /// member's id.
     pub(crate) fn is_at(&self, id: NodeId) -> bool {
         id == self.id && !self.is_guest
+    }
+
+    /// Returns the proof of this node's own calls.
+    pub(crate) fn proof(&self) -> Proof {
+        self.security.as_ref().map_or(Proof::Nothing, |security| security.own_proof())
     }
 
     pub(crate) fn addr(&self) -> SocketAddr {

@@ -25,6 +25,7 @@ use super::state::State;
 use super::state::forward::Forward;
 use super::state::guarded::Guarded;
 use super::state::ports::Port;
+use crate::base::proof::Proof;
 use crate::base::received_buffers::ReceivedBuffers;
 use crate::base::runtime::Runtime;
 use crate::base::streak::Streak;
@@ -48,6 +49,8 @@ pub(crate) struct Link {
     pub(crate) task_waker: TaskWaker,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) received_buffers: ReceivedBuffers,
+    /// The peer's credentials. They are known before any of its bytes are handled.
+    pub(super) proof: OnceLock<Proof>,
     pub(super) peer: OnceLock<PeerHello>,
     /// Whether new calls may use the link. Cleared once it is replaced, going away, or closed.
     is_usable: AtomicBool,
@@ -94,6 +97,7 @@ impl Link {
             task_waker: TaskWaker::default(),
             runtime: node.runtime.clone(),
             received_buffers: node.received_buffers.clone(),
+            proof: OnceLock::new(),
             peer: OnceLock::new(),
             is_usable: AtomicBool::new(true),
             is_silent: AtomicBool::new(false),
@@ -108,6 +112,12 @@ impl Link {
 
     pub(crate) fn peer(&self) -> Option<&PeerHello> {
         self.peer.get()
+    }
+
+    /// Returns the peer's credentials, or `Nothing` until its first bytes have arrived.
+    #[inline]
+    pub(crate) fn proof(&self) -> Proof {
+        self.proof.get().copied().unwrap_or(Proof::Nothing)
     }
 
     pub(super) fn id(&self) -> ConnectionId {
@@ -337,10 +347,11 @@ impl Link {
     }
 
     /// Returns the dialled destination, or else the address and id in the peer's hello. Used to
-    /// report undelivered gossip and to find a replacement link.
+    /// report undelivered gossip and to find a replacement link. A guest has none, because its id
+    /// may be a member's.
     pub(super) fn destination(&self) -> Option<Destination> {
         let of_peer = |peer: &PeerHello| Destination::new(peer.addr, Some(peer.id));
-        self.target.or_else(|| self.peer().map(of_peer))
+        self.target.or_else(|| self.peer().filter(|peer| !peer.is_guest).map(of_peer))
     }
 
     pub(super) fn idle_at(&self, state: &State) -> Option<Instant> {

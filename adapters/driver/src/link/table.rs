@@ -376,6 +376,22 @@ impl Links {
         }
     }
 
+    /// Reports that the peer of `link` has shown the certificate of `guest`. Fails if such peers
+    /// have too many connections.
+    pub(super) fn admit_guest(
+        self: &Arc<Self>,
+        now: Now,
+        link: &Link,
+        guest: NodeId,
+    ) -> Result<(), NoConnection> {
+        let admitted = self.change(|locked| {
+            let idle_since = |id| locked.links[&id].idle_since();
+            locked.table.handle_guest(now.mono, link.id(), guest, idle_since)
+        });
+        self.counters.connections_refused.add(u64::from(admitted == Err(NoConnection::TooMany)));
+        admitted
+    }
+
     /// Reports the peer's hello to the table, and wakes the calls that wait for a dial. Returns
     /// `false` if the link must be closed because it has reached the wrong peer.
     pub(super) fn connected(self: &Arc<Self>, link: &Link, peer: &PeerHello, now: Now) -> bool {

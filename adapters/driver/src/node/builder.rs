@@ -313,6 +313,10 @@ impl<R> Builder<R> {
     ///
     /// `small` is `headers_len_max` + 17 KiB. A connection without large messages has none of the
     /// large terms.
+    ///
+    /// The holders of guests' certificates together get a quarter of `held_max` and of the handlers
+    /// of calls. Their one-way messages add a quarter to the terms for mailboxes and one-way
+    /// handlers, and another 16 MiB of idle records (`docs/protocol.md` §5.19).
     #[must_use]
     pub fn held_max(mut self, bytes: usize) -> Self {
         self.held_max = bytes;

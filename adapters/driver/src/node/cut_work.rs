@@ -41,7 +41,10 @@ impl CutWork {
             parts.push(format!("the guarded work {}", list_names(&self.guards)));
         }
 
-        let handlers = node.shared().mailboxes.dropped_handlers();
+        let mut handlers = node.shared().mailboxes.dropped_handlers();
+        for (method, count) in node.shared().guest_mailboxes.dropped_handlers() {
+            *handlers.entry(method).or_default() += count;
+        }
         if !handlers.is_empty() {
             parts.push(format!("the one-way handlers {}", list_names(&handlers)));
         } else if self.has_messages {

@@ -50,8 +50,9 @@ use crate::stats::interceptor::Interceptor;
 /// A guest knows the members and selects among them as a [`Node`] does. One member streams the
 /// member list to it, and another takes over if that member goes. A guest is in no member list,
 /// counts in no quorum, listens on no port, and offers no services. Services can see that the
-/// caller is a guest ([`Caller::is_guest`], or [`CallInfo::is_guest`] in an interceptor), and may
-/// refuse the call.
+/// caller says that it is a guest ([`Caller::is_guest`], or [`CallInfo::is_guest`] in an
+/// interceptor). With the secret or a member's certificate, it could join instead. To limit what a
+/// program can do, give it only a [guest's certificate](GuestBuilder::certificates).
 ///
 /// If a guest reaches the cluster only through a load balancer, its balanced calls go to the member
 /// that the load balancer has connected it to.
@@ -306,7 +307,8 @@ impl Guest {
         self.node.clock()
     }
 
-    /// Returns a handle to rotate the guest's keys as on a member, or `None` if it has no secret.
+    /// Returns a handle to rotate the guest's keys or reload its certificates as on a member, or
+    /// `None` if it has neither. With only a certificate, its keyring has one unused random key.
     #[cfg(feature = "secure")]
     pub fn security(&self) -> Option<Security<'_>> {
         self.node.security()
@@ -388,7 +390,12 @@ impl<R> GuestBuilder<R> {
         self.with(|node| node.also_accept(secret))
     }
 
-    /// Sets the guest's certificate, for a cluster whose members use certificates.
+    /// Sets the guest's certificate, for a cluster whose members use certificates. The guest then
+    /// needs no secret.
+    ///
+    /// With the URI `spiffe://DOMAIN/CLUSTER/guest/ID`, it can call only the methods that are
+    /// [open to guests](Service::IS_OPEN_TO_GUESTS). With a member's certificate, it has a member's
+    /// rights.
     #[cfg(feature = "secure")]
     pub fn certificates(self, certificates: Certificates) -> Self {
         self.with(|node| node.certificates(certificates))

@@ -74,6 +74,9 @@ impl Builder {
         let cluster = self.config.cluster.clone();
         let started = clock.tick(now.wall);
 
+        if matches!(kind, NodeKind::Guest) {
+            self.encryption.adapt_to_guest(&*runtime).map_err(StartError::of_security)?;
+        }
         let security =
             secure::Security::new(self.encryption, runtime.clone(), &cluster, self.id, started);
         let security = security.map_err(StartError::of_security)?.map(Arc::new);

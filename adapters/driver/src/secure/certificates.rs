@@ -18,6 +18,7 @@ use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 
 use super::dates::{Validity, date};
 use super::fault::{CertificateFault, malformed};
+use super::name::{GUEST_SEGMENT, Name, uris};
 use super::pem::PemFile;
 use super::refusal::RefusalReason;
 use super::revocation::{RevocationLists, Terms};
@@ -35,6 +36,11 @@ const INTERMEDIATES_MAX: usize = 4;
 /// The certificate names the node by its only URI, `spiffe://DOMAIN/CLUSTER/ID`, and may be used as
 /// a TLS server and client. `ID` is a number, which for the node `db-1` is
 /// `NodeId::from_name("db-1")`. If the URI is wrong, the start's error shows the right one.
+///
+/// A [`Guest`](crate::Guest) that is less trusted than a member gets a *guest's certificate*, whose
+/// URI is `spiffe://DOMAIN/CLUSTER/guest/ID`. That needs to be valid only for TLS clients. Its
+/// holder cannot join, and reaches only the methods that are
+/// [open to guests](crate::Service::IS_OPEN_TO_GUESTS).
 ///
 /// The log warns 14 days before the certificate expires, or when a fifth of its life remains if
 /// that is later.
@@ -73,6 +79,19 @@ pub struct Certificates {
     /// Whether a guest has tried to take its id from the certificate, and found none. The error
     /// about the certificate's name then asks for any node id, not for a particular one.
     pub(super) takes_any_id: bool,
+    pub(super) user: User,
+}
+
+/// The kind of program that uses a [`Certificates`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum User {
+    /// A node needs a member's certificate, and accepts guests' certificates from its callers.
+    Node,
+    /// A guest may have either kind.
+    Guest,
+    /// Another driver needs a member's certificate. It accepts no guest's certificate, because it
+    /// would treat the holder as a member (`docs/protocol.md` §5.19.8).
+    OtherDriver,
 }
 
 impl Certificates {
@@ -93,6 +112,7 @@ impl Certificates {
             domain: domain.into(),
             is_transitional: false,
             takes_any_id: false,
+            user: User::Node,
         }
     }
 
@@ -129,7 +149,7 @@ impl Certificates {
     pub(super) fn id(&self, cluster: &str) -> Option<NodeId> {
         let chain: Vec<CertificateDer<'_>> =
             PemFile::read(&self.chain).ok()?.all("certificate").ok()?;
-        node_of(&chain[0], &self.prefix(cluster))
+        Name::of(&chain[0], &self.prefix(cluster)).map(Name::id)
     }
 
     fn prefix(&self, cluster: &str) -> String {
@@ -166,7 +186,8 @@ impl Certificates {
         let prefix = self.prefix(cluster);
         let provider = provider.clone();
         let time = time.clone();
-        let checks = Arc::new(Checks { roots, lists, own, prefix, provider, time });
+        let accepts_guests = self.user == User::Node;
+        let checks = Arc::new(Checks { roots, lists, own, prefix, accepts_guests, provider, time });
         Ok(Credentials { certified, checks, files })
     }
 
@@ -212,20 +233,22 @@ impl Certificates {
     ) -> Result<(), CertificateFault> {
         let own = &certified.cert[0];
         let now = checks.now();
-        if checks.node_of(own) != Some(id) {
-            let prefix = &checks.prefix;
-            return Err(CertificateFault::OtherName(match self.takes_any_id {
-                false => format!("{prefix}{id}"),
-                true => format!(
-                    "{prefix}ID, but it has {}: check the trust domain and the cluster's name",
-                    excerpt(format_args!("{:?}", uris(own)))
-                ),
-            }));
-        }
 
-        // A node both accepts and dials connections, so its certificate must allow both uses.
-        for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
-            let Err(error) = checks.check(own, &certified.cert[1..], now, usage) else { continue };
+        // A member both accepts and dials connections, so its certificate must allow both uses.
+        let usages = match checks.name_of(own) {
+            Some(Name::Guest(_)) if self.user != User::Guest => {
+                return Err(CertificateFault::OfGuest(format!("{}{id}", checks.prefix)));
+            }
+            Some(name) if name == Name::Guest(id) => vec![KeyUsage::client_auth()],
+            Some(name) if name == Name::Member(id) => {
+                vec![KeyUsage::server_auth(), KeyUsage::client_auth()]
+            }
+            _ => return Err(self.other_name(own, checks, id)),
+        };
+
+        for usage in usages {
+            let checked = checks.check_chain(own, &certified.cert[1..], now, usage);
+            let Err(error) = checked else { continue };
             let reason =
                 RefusalReason::of_certificate(&error).unwrap_or(RefusalReason::PeerInvalid);
             let mut why = format!("{}: {}", self.chain.display(), reason.explain(&error));
@@ -240,6 +263,25 @@ impl Certificates {
             return Err(CertificateFault::Refused(why));
         }
         Ok(())
+    }
+
+    /// Returns the error for the certificate `own`, which does not name `id`.
+    fn other_name(
+        &self,
+        own: &CertificateDer<'_>,
+        checks: &Checks,
+        id: NodeId,
+    ) -> CertificateFault {
+        let prefix = &checks.prefix;
+        CertificateFault::OtherName(match checks.name_of(own) {
+            Some(Name::Guest(_)) => format!("{prefix}{GUEST_SEGMENT}{id}"),
+            _ if self.takes_any_id => format!(
+                "{prefix}{GUEST_SEGMENT}ID or {prefix}ID, but it has {}: check the trust domain \
+                 and the cluster's name",
+                excerpt(format_args!("{:?}", uris(own)))
+            ),
+            _ => format!("{prefix}{id}"),
+        })
     }
 }
 
@@ -272,6 +314,8 @@ pub(super) struct Checks {
     /// The validity period of this node's own certificate chain.
     pub(super) own: Validity,
     prefix: String,
+    /// Whether a TLS client may show a guest's certificate. A server never may.
+    accepts_guests: bool,
     provider: Arc<CryptoProvider>,
     time: Arc<dyn TimeProvider>,
 }
@@ -282,16 +326,30 @@ impl Checks {
         now_of(&*self.time)
     }
 
-    /// Returns the node id in the certificate's URI, or `None` if it names no node of this cluster.
-    pub(super) fn node_of(&self, certificate: &CertificateDer<'_>) -> Option<NodeId> {
-        node_of(certificate, &self.prefix)
+    /// Returns the name in the certificate's URI, or `None` if it names nobody in this cluster.
+    pub(super) fn name_of(&self, certificate: &CertificateDer<'_>) -> Option<Name> {
+        Name::of(certificate, &self.prefix)
     }
 
     /// Returns whether a revocation list names a certificate of `chain`, which must not be empty.
     pub(super) fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
         let checked =
-            self.verify_chain(&chain[0], &chain[1..], self.now(), KeyUsage::server_auth());
+            self.verify_chain(&chain[0], &chain[1..], self.now(), KeyUsage::client_auth());
         matches!(checked, Err(webpki::Error::CertRevoked))
+    }
+
+    /// Checks everything about a certificate but its name.
+    fn check_chain(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+        usage: KeyUsage,
+    ) -> Result<(), Error> {
+        if intermediates.len() > INTERMEDIATES_MAX {
+            return Err(Error::InvalidCertificate(CertificateError::BadEncoding));
+        }
+        self.verify_chain(certificate, intermediates, now, usage).map_err(refused)
     }
 
     fn verify_chain(
@@ -322,13 +380,13 @@ impl Verify for Checks {
         now: UnixTime,
         usage: KeyUsage,
     ) -> Result<(), Error> {
-        if intermediates.len() > INTERMEDIATES_MAX {
-            return Err(Error::InvalidCertificate(CertificateError::BadEncoding));
-        }
-        self.verify_chain(certificate, intermediates, now, usage).map_err(refused)?;
-        match self.node_of(certificate) {
-            Some(_) => Ok(()),
-            None => Err(Error::InvalidCertificate(CertificateError::NotValidForName)),
+        self.check_chain(certificate, intermediates, now, usage)?;
+        match self.name_of(certificate) {
+            Some(Name::Member(_)) => Ok(()),
+            Some(Name::Guest(_)) if self.accepts_guests && usage == KeyUsage::client_auth() => {
+                Ok(())
+            }
+            _ => Err(Error::InvalidCertificate(CertificateError::NotValidForName)),
         }
     }
 
@@ -376,18 +434,4 @@ pub(super) fn unix_time(wall_nanos: u64) -> UnixTime {
 
 fn now_of(time: &dyn TimeProvider) -> UnixTime {
     time.current_time().expect("a runtime always has a wall clock")
-}
-
-/// Parses the node id that follows `prefix` in the certificate's URI. Returns `None` unless there
-/// is exactly one URI, and the id is plain decimal without leading zeros.
-fn node_of(certificate: &CertificateDer<'_>, prefix: &str) -> Option<NodeId> {
-    let [uri] = <[String; 1]>::try_from(uris(certificate)).ok()?;
-    let digits = uri.strip_prefix(prefix)?;
-    let id: u64 = digits.parse().ok()?;
-    (id.to_string() == digits).then(|| NodeId::new(id))
-}
-
-fn uris(certificate: &CertificateDer<'_>) -> Vec<String> {
-    let Ok(parsed) = EndEntityCert::try_from(certificate) else { return Vec::new() };
-    parsed.valid_uri_names().map(str::to_owned).collect()
 }

@@ -21,6 +21,7 @@ use super::identity::is_raw_key;
 use super::refusal::RefusalReason;
 use super::stream::TlsStream;
 use super::transition::{Basis, Opening};
+use crate::base::proof::{Proof, Proved};
 use crate::base::runtime::{BoxFuture, Stream};
 use crate::base::sync::lock;
 
@@ -33,6 +34,23 @@ impl Security {
     /// Returns a number that rises whenever the node starts to present another key or certificate.
     pub(crate) fn renewals(&self) -> u64 {
         self.renewals.load(Ordering::SeqCst)
+    }
+
+    /// Returns the proof that this node shows to peers that accept its best credentials.
+    pub(crate) fn own_proof(&self) -> Proof {
+        self.set_up.load().trust.as_ref().map_or(Proof::Secret, |trust| trust.proof)
+    }
+
+    /// Returns the credentials that the peer of `stream` has shown, or `None` if they are of no
+    /// known kind. The handshake must be complete.
+    pub(crate) fn proved(&self, stream: &dyn Stream) -> Option<Proved> {
+        let Some(&shown) = stream.peer_credentials().first() else { return Some(Proved::NOTHING) };
+        if is_raw_key(shown) {
+            return Some(Proved { proof: Proof::Secret, id: None });
+        }
+
+        let name = self.set_up.load().tls.checks.as_ref()?.name_of(&shown.into())?;
+        Some(Proved { proof: name.proof(), id: Some(name.id()) })
     }
 
     /// Checks the credentials of the peer of `stream` against the current keys, roots and time

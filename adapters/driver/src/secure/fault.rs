@@ -49,10 +49,14 @@ pub enum CertificateFault {
     /// a guest without an id, it is the pattern of that URI, followed by what was found.
     #[error("the certificate's only URI has to be {0}")]
     OtherName(String),
+    /// A node was given a guest's certificate. The value is the URI that the node's must have.
+    #[error("a guest's certificate cannot join: use it in a `Guest`, or get one with the URI {0}")]
+    OfGuest(String),
     /// The certificate fails the checks that peers would apply. The value says why.
     #[error("others would refuse this node's certificate: {0}")]
     Refused(String),
-    /// The node has certificates but no secret, so its datagrams would be plaintext.
+    /// The node has certificates but no secret, so its datagrams would be plaintext. A guest needs
+    /// no secret.
     #[error("certificates are for connections, and datagrams need a secret: give the node one too")]
     NoSecret,
 }

@@ -62,6 +62,7 @@ pub(crate) mod fuzzing;
 mod identity;
 mod keyring_file;
 mod keys;
+mod name;
 mod path;
 mod pem;
 mod read_ahead;
@@ -94,7 +95,7 @@ use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 
 pub(crate) use self::certificates::Certificates;
-use self::certificates::unix_time;
+use self::certificates::{User, unix_time};
 pub use self::cipher::Ring;
 pub(crate) use self::fault::CertificateFault;
 use self::identity::Identity;
@@ -168,7 +169,7 @@ impl SetUp {
 /// The reason why a node's encryption could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// The crypto provider lacks a required algorithm, or there are too many secrets.
+    /// The crypto provider lacks a required algorithm or randomness, or there are too many secrets.
     #[error("{0}")]
     Algorithms(String),
     #[error(transparent)]
@@ -209,6 +210,24 @@ impl Wanted {
         let id = certificates.id(cluster);
         certificates.takes_any_id = id.is_none();
         id
+    }
+
+    /// Adapts the settings to a guest, which may have a guest's certificate. With any certificate,
+    /// it needs no secret, because it sends no datagrams.
+    pub(crate) fn adapt_to_guest(&mut self, runtime: &dyn Runtime) -> Result<(), Fault> {
+        let has_secret = self.has_secret();
+        let Some(certificates) = &mut self.certificates else { return Ok(()) };
+        certificates.user = User::Guest;
+        if has_secret {
+            return Ok(());
+        }
+
+        // A keyring is never empty, so the guest gets a key that no peer has, and never offers it.
+        certificates.is_transitional = false;
+        let mut unused = [0; 32];
+        runtime.random(&mut unused).map_err(|error| Fault::Algorithms(error.to_string()))?;
+        self.secret = Some(Secret::from_bytes(unused));
+        Ok(())
     }
 }
 

@@ -12,6 +12,7 @@ use chinwag_core::rpc::Distrust;
 use chinwag_core::seal::{self, Refusal, Seal};
 use chinwag_core::time::{Instant, Now};
 
+use crate::base::proof::{Proof, Proved};
 use crate::base::runtime::{BoxFuture, Runtime, Stream};
 
 pub(crate) type Cipher = chinwag_core::endpoint::NoCipher;
@@ -33,6 +34,10 @@ impl Wanted {
 
     pub(crate) fn certified_id(&self, _: &str) -> Option<NodeId> {
         None
+    }
+
+    pub(crate) fn adapt_to_guest(&self, _: &dyn Runtime) -> Result<(), Fault> {
+        Ok(())
     }
 }
 
@@ -64,6 +69,8 @@ impl Security {
         fn certificate_trouble() -> Option<Distrust>;
         fn is_refused_as_revoked() -> bool;
         fn note_revoked(Now);
+        fn own_proof() -> Proof;
+        fn proved(&dyn Stream) -> Option<Proved>;
         fn trust_changes() -> u64;
         fn renewals() -> u64;
         fn check_again(&dyn Stream, bool) -> Result<(), Distrust>;

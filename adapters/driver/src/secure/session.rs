@@ -217,7 +217,8 @@ impl Session {
     /// that its certificate names, so check the id in its hello. With a secret it may use any.
     pub fn may_be(&self, id: NodeId) -> bool {
         let Some(checks) = &self.checks else { return true };
-        self.peer_certificates().first().and_then(|shown| checks.node_of(shown)) == Some(id)
+        let name = self.peer_certificates().first().and_then(|shown| checks.name_of(shown));
+        name.is_some_and(|name| name.id() == id)
     }
 
     /// Returns, once, the reason why one end has refused the other. Failures after the session was

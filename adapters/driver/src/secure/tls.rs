@@ -14,7 +14,7 @@ use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection};
 
-use super::certificates::{Certificates, Checks, Credentials};
+use super::certificates::{Certificates, Checks, Credentials, User};
 use super::fault::CertificateFault;
 use super::identity::{Identities, Identity};
 use super::secret::Secret;
@@ -52,8 +52,8 @@ impl Tls {
     }
 
     /// Reads the files of `certificates`, and creates a configuration that accepts peers with a
-    /// certificate for `cluster` from those roots. [`Certificates::transitional`] has no effect
-    /// here.
+    /// member's certificate for `cluster` from those roots. It refuses guests' certificates in the
+    /// handshake. [`Certificates::transitional`] has no effect here.
     ///
     /// # Errors
     /// A file cannot be used, or peers would refuse the certificate as that of node `id`.
@@ -62,6 +62,9 @@ impl Tls {
         id: NodeId,
         certificates: &Certificates,
     ) -> Result<Self, CertificateFault> {
+        let mut certificates = certificates.clone();
+        certificates.user = User::OtherDriver;
+
         let (provider, time) = system();
         let credentials = certificates.read(cluster, &time, &provider)?;
         certificates.check_own(&credentials, id)?;

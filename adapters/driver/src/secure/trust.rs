@@ -12,6 +12,7 @@ use super::certificates::{Credentials, unix_time};
 use super::dates::date;
 use super::fault::CertificateFault;
 use super::{Security, SetUp, Tls};
+use crate::base::proof::Proof;
 use crate::base::sync::lock;
 
 /// The interval between checks for an expiring certificate or revocation list.
@@ -26,6 +27,8 @@ const NOTICE_MAX: u64 = 14 * DAY;
 /// The certificates in use, and the state of the warnings about them.
 pub(super) struct Trust {
     pub(super) credentials: Credentials,
+    /// The kind of the node's own certificate.
+    pub(super) proof: Proof,
     /// The time of the next warning about the certificate's expiry, in seconds since 1970.
     warn_at: AtomicU64,
     has_warned_of_lists: AtomicBool,
@@ -37,7 +40,9 @@ impl Trust {
     pub(super) fn new(credentials: Credentials) -> Arc<Self> {
         let own = credentials.checks.own;
         let notice = (own.not_after.saturating_sub(own.not_before) / 5).min(NOTICE_MAX);
+        let name = credentials.checks.name_of(&credentials.certified.cert[0]);
         Arc::new(Self {
+            proof: name.expect("the own certificate has been checked").proof(),
             credentials,
             warn_at: AtomicU64::new(own.not_after - notice),
             has_warned_of_lists: AtomicBool::new(false),

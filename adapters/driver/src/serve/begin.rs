@@ -97,6 +97,7 @@ async fn begin_watched(
         method: registered.about().method,
         peer: caller.id,
         is_guest: caller.is_guest,
+        proof: caller.proof,
         is_one_way: request.is_one_way,
         headers: std::mem::take(&mut request.headers),
         deadline: request.deadline,

@@ -11,6 +11,7 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Code, Headers, HeadersError, Priority, Status};
 use chinwag_core::time::Instant;
 
+use crate::base::proof::Proof;
 use crate::base::sync::lock;
 use crate::message::answer::Answer;
 use crate::message::archive::Packed;
@@ -37,7 +38,8 @@ struct Beside {
     attachments: Vec<Bytes>,
 }
 
-/// The identity of the calling node, as stated in the hello that opened its connection.
+/// The identity of the calling node, as stated in the hello that opened its connection, and the
+/// credentials that support it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Caller {
@@ -48,8 +50,11 @@ pub struct Caller {
     /// The caller's advertised address. For a guest, the source address of its connection.
     pub addr: SocketAddr,
     /// Whether the caller is a [`Guest`](crate::Guest), which is not a member and cannot be called
-    /// back.
+    /// back. This is the caller's own claim, except that it is always `true` with a guest's
+    /// certificate.
     pub is_guest: bool,
+    /// The credentials with which the caller has authenticated.
+    pub proof: Proof,
 }
 
 /// All parts of a received request except its body.
@@ -103,7 +108,7 @@ impl Context {
         Answer { headers, attachments: attachments.into(), result }
     }
 
-    /// Returns the identity of the caller. Without security, it is not verified.
+    /// Returns the identity of the caller. [`Caller::proof`] says how far it is verified.
     pub fn caller(&self) -> Caller {
         self.caller
     }

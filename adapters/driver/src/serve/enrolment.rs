@@ -30,7 +30,7 @@ use crate::message::width::Check;
 use crate::serve::context::{Caller, Context, InboundRequest};
 use crate::serve::pace::Pace;
 use crate::serve::registry::{About, RegisteredMethod};
-use crate::serve::service::{Handler, StreamHandler};
+use crate::serve::service::{Handler, Service, StreamHandler};
 use crate::serve::signature::Signature;
 use crate::shared::SharedRef;
 use crate::stats::meter::Meter;
@@ -59,6 +59,7 @@ pub(crate) struct Enrolment {
     path: Vec<Inner>,
     shape: Shape,
     is_strict: bool,
+    is_open_to_guests: bool,
     is_long: bool,
     is_serial: bool,
     is_background: bool,
@@ -79,6 +80,8 @@ impl Enrolment {
             path: Vec::new(),
             shape: Shape::UNARY,
             is_strict: S::IS_STRICT,
+            is_open_to_guests: <S as Service>::IS_OPEN_TO_GUESTS
+                || <S as Handler<M>>::IS_OPEN_TO_GUESTS,
             is_long: <S as Handler<M>>::IS_LONG,
             is_serial: <S as Handler<M>>::IS_SERIAL,
             is_background: false,
@@ -99,6 +102,8 @@ impl Enrolment {
             path: Vec::new(),
             shape: M::SHAPE,
             is_strict: S::IS_STRICT,
+            is_open_to_guests: <S as Service>::IS_OPEN_TO_GUESTS
+                || <S as StreamHandler<M>>::IS_OPEN_TO_GUESTS,
             is_long: <S as StreamHandler<M>>::IS_LONG,
             is_serial: false,
             is_background: <S as StreamHandler<M>>::IS_BACKGROUND,
@@ -132,6 +137,7 @@ impl Enrolment {
             method: self.name,
             fingerprint: (self.full_fingerprint)(),
             is_strict: self.is_strict,
+            is_open_to_guests: self.is_open_to_guests,
             meter,
             pace: Pace::new(self.is_long),
             is_serial: self.is_serial,

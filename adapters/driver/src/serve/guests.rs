@@ -1,14 +1,18 @@
 //! [`Guests`]: the built-in service that streams the member list to guests, which are programs that
 //! call members without being one (`docs/protocol.md` §5.15).
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::task::Poll;
 
 use bytes::Bytes;
 use chinwag_core::__driver::guest::{CHUNK_MEMBERS_MAX, changes, mark_isolated, whole};
 use chinwag_core::membership::{Event, Member, State};
-use chinwag_core::rpc::Status;
+use chinwag_core::rpc::{Code, Status};
 
+use crate::base::sync::lock;
 use crate::life::watch::Watch;
 use crate::link::stream_halves::{Incoming, Outgoing};
 use crate::message::layouts::Layouts;
@@ -17,8 +21,45 @@ use crate::serve::context::Context;
 use crate::serve::service::{Methods, Service, StreamHandler};
 use crate::shared::Shared;
 
+/// The most streams of the member list on one connection with a guest's certificate. Each change of
+/// a member is work for every stream. A `Guest` needs one, and another while it compares sources.
+const STREAMS_MAX: usize = 8;
+
 /// The built-in service that sends the member list and its changes to guests (non-member clients).
-pub(crate) struct Guests;
+#[derive(Default)]
+pub(crate) struct Guests {
+    /// The number of streams on each connection with a guest's certificate, by its source address.
+    streams: Mutex<BTreeMap<SocketAddr, usize>>,
+}
+
+/// A guard that counts one stream in [`Guests::streams`].
+struct CountedStream<'a> {
+    guests: &'a Guests,
+    from: SocketAddr,
+}
+
+impl Guests {
+    fn count_stream(&self, from: SocketAddr) -> Result<CountedStream<'_>, Status> {
+        let mut streams = lock(&self.streams);
+        let count = streams.entry(from).or_default();
+        if *count >= STREAMS_MAX {
+            let why = format!("this connection follows the members {STREAMS_MAX} times already");
+            return Err(Status::new(Code::Overloaded, why));
+        }
+
+        *count += 1;
+        Ok(CountedStream { guests: self, from })
+    }
+}
+
+impl Drop for CountedStream<'_> {
+    fn drop(&mut self) {
+        let mut streams = lock(&self.guests.streams);
+        if let Some(count @ 2..) = streams.remove(&self.from) {
+            streams.insert(self.from, count - 1);
+        }
+    }
+}
 
 /// The streaming method that sends a guest the member list, then its changes.
 /// [`chinwag_core::__driver::guest`] defines the chunks.
@@ -46,6 +87,7 @@ impl Service for Guests {
 
 impl StreamHandler<Follow> for Guests {
     const IS_BACKGROUND: bool = true;
+    const IS_OPEN_TO_GUESTS: bool = true;
 
     /// Streams the member list and its changes until the guest cancels or this node has left.
     async fn handle(
@@ -55,6 +97,10 @@ impl StreamHandler<Follow> for Guests {
         _: Incoming<Never>,
         mut outgoing: Outgoing<Raw>,
     ) -> Result<Raw, Status> {
+        let caller = cx.caller();
+        let counted = caller.proof.is_confined().then(|| self.count_stream(caller.addr));
+        let _counted = counted.transpose()?;
+
         loop {
             let mut feed = GuestFeed::new(cx.shared());
             for chunk in whole(feed.watch.members(), cx.shared().node.runtime.now()) {

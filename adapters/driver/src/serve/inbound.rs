@@ -98,7 +98,7 @@ impl Inbound for InboundCalls {
                         attachments: attachments.into(),
                         stamp,
                         is_one_way: false,
-                        depth,
+                        depth: self.depth_of(depth),
                         priority: id.priority(),
                         trace: None,
                     };
@@ -112,7 +112,7 @@ impl Inbound for InboundCalls {
                         attachments: attachments.into(),
                         stamp,
                         is_one_way: true,
-                        depth,
+                        depth: self.depth_of(depth),
                         priority: Priority::Normal,
                         trace: None,
                     };
@@ -167,7 +167,7 @@ impl InboundCalls {
         if self.caller.is_none()
             && let Some(&PeerHello { id, epoch, addr, is_guest, .. }) = self.link.peer()
         {
-            self.caller = Some(Caller { id, epoch, addr, is_guest });
+            self.caller = Some(Caller { id, epoch, addr, is_guest, proof: self.link.proof() });
         }
     }
 
@@ -209,6 +209,13 @@ impl InboundCalls {
         took
     }
 
+    /// Returns the nesting depth of a request that has `claimed` one. The holder of a guest's
+    /// certificate must not use the capacity that is kept for nested calls, here or further on.
+    #[inline]
+    fn depth_of(&self, claimed: u8) -> u8 {
+        if self.link.proof().is_confined() { 0 } else { claimed }
+    }
+
     /// Takes the charge of a large request from the connection, and ties it to the request's bytes.
     #[inline(always)]
     fn take_charge(&self, body: &mut Bytes, attachments: &mut [Bytes]) -> Option<HandlerCharge> {
@@ -228,6 +235,9 @@ impl InboundCalls {
             Some((Code::Unavailable, LEAVING))
         } else if self.shared.node.are_handlers_full(depth) {
             let why = "the called node handles as many calls at once as it may (`held_max`)";
+            Some((Code::Overloaded, why))
+        } else if self.link.proof().is_confined() && self.shared.node.are_guest_handlers_full() {
+            let why = "the called node handles as many calls of guests as it may (`held_max`)";
             Some((Code::Overloaded, why))
         } else {
             None
@@ -421,7 +431,7 @@ impl InboundCalls {
         match self.link.method(method_id) {
             Some(call) => self
                 .known
-                .find(&self.shared.registry, method_id, call.name())
+                .find(&self.shared.registry, method_id, call.name(), self.link.proof())
                 .map_err(|error| super::needs::answer_check(&self.shared, call.name(), error)),
             None => Err(Status::new(Code::UnknownMethod, "a method that was not named")),
         }

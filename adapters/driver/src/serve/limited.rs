@@ -12,8 +12,9 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use chinwag_core::__driver::drain::Phase;
-use chinwag_core::__driver::rpc::{Admission, HandlerQueue};
+use chinwag_core::__driver::rpc::{Admission, GUEST_SHARE_DIVISOR, HandlerQueue};
 use chinwag_core::id::NodeId;
+use chinwag_core::rng::mix;
 use chinwag_core::rpc::{CallId, Code, Priority, Status};
 use chinwag_core::time::Instant;
 
@@ -38,6 +39,8 @@ pub(crate) struct HandlerLimit {
     waiting: WaitList,
     /// The bytes of the waiting calls.
     waiting_len: AtomicUsize,
+    /// The same for the holders of guests' certificates, whose calls are not in `waiting_len`.
+    guest_waiting_len: AtomicUsize,
     /// The number of calls that have stopped waiting. Mailboxes read it to detect progress.
     pub(super) decided: AtomicU64,
 }
@@ -69,20 +72,24 @@ impl HandlerLimit {
             queue: Mutex::new(HandlerQueue::new(handlers_max)),
             waiting: WaitList::default(),
             waiting_len: AtomicUsize::new(0),
+            guest_waiting_len: AtomicUsize::new(0),
             decided: AtomicU64::new(0),
         })
     }
 
-    /// Queues a call or message of `peer`.
+    /// Queues a call or message of `caller`.
     pub(super) fn join(
         self: &Arc<Self>,
         shared: &SharedRef,
-        peer: NodeId,
+        caller: &Caller,
         method: &str,
         deadline: Option<Instant>,
         priority: Priority,
     ) -> HandlerPermit {
         let runtime = &shared.node.runtime;
+        // A guest's certificate may have a member's id, and must not use up that member's turns.
+        let peer =
+            if caller.proof.is_confined() { NodeId::new(mix(!caller.id.get())) } else { caller.id };
         let rtt = shared.view.members().get(peer).and_then(|member| member.rtt).unwrap_or_default();
         let call = self.change(&**runtime, |queue, now| {
             let timeout = deadline.map(|at| at.since(now));
@@ -166,12 +173,12 @@ impl Drop for HandlerPermit {
 }
 
 impl Limited {
-    /// Waits until the handler for a call from `peer` may start, or the call is refused. `body_len`
-    /// is the size of the request's body in bytes.
+    /// Waits until the handler for a call from `caller` may start, or the call is refused.
+    /// `body_len` is the size of the request's body in bytes.
     async fn admit(
         &self,
         shared: &SharedRef,
-        peer: NodeId,
+        caller: &Caller,
         request: &InboundRequest,
         body_len: usize,
     ) -> Result<HandlerPermit, Status> {
@@ -186,14 +193,24 @@ impl Limited {
             Status::never_ran(if is_leaving { Code::Unavailable } else { Code::Overloaded }, text)
         };
 
-        let permit = self.limit.join(shared, peer, method, request.deadline, request.priority);
+        let permit = self.limit.join(shared, caller, method, request.deadline, request.priority);
         if permit.is(Admission::Waiting) {
             // Waiting calls hold their requests in memory, so their bytes are limited.
-            let total = &self.limit.waiting_len;
+            let len_max = node.budget.max() / 4;
+            let (total, len_max, why) = if caller.proof.is_confined() {
+                let why = "and the waiting calls of guests fill their part of `held_max`";
+                (&self.limit.guest_waiting_len, len_max / GUEST_SHARE_DIVISOR, why)
+            } else {
+                (
+                    &self.limit.waiting_len,
+                    len_max,
+                    "and its waiting calls fill a quarter of `held_max`",
+                )
+            };
             let len = (body_len + request.attachments.bytes_len()).max(WAITING_LEN_MIN);
             let _waiting = WaitingLen { total, len };
-            if total.fetch_add(len, Relaxed) > node.budget.max() / 4 {
-                return Err(refusal("and its waiting calls fill a quarter of `held_max`"));
+            if total.fetch_add(len, Relaxed) > len_max {
+                return Err(refusal(why));
             }
             permit.decided_in_time(node).await;
         }
@@ -222,7 +239,7 @@ impl RegisteredMethod for Limited {
         let shared = shared.clone();
         let caller = *caller;
         Box::pin(async move {
-            let permit = match self.admit(&shared, caller.id, &request, body.len()).await {
+            let permit = match self.admit(&shared, &caller, &request, body.len()).await {
                 Ok(permit) => permit,
                 Err(status) => return status.into(),
             };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chinwag_core::id::fnv1a;
-use chinwag_core::rpc::{Fingerprint, MethodName, Status};
+use chinwag_core::rpc::{Code, Fingerprint, MethodName, Status};
 
 use crate::base::runtime::BoxFuture;
 use crate::health::refusal::is_start_refusal;
@@ -74,7 +74,7 @@ impl RegisteredMethod for Conditional {
 /// unless the request is a check of a method whose node is starting. An upload would fail there.
 /// The check of a subscription gets any refusal of a condition.
 pub(crate) fn answer_check(shared: &Shared, name: MethodName<'_>, error: Status) -> Status {
-    if name.fingerprint.get() != CHECK_FINGERPRINT.get() {
+    if name.fingerprint.get() != CHECK_FINGERPRINT.get() || error.code == Code::PermissionDenied {
         return error;
     }
     let Some(method) = shared.registry.named(name.service, name.method) else { return error };

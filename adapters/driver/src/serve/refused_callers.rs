@@ -13,6 +13,9 @@ const ENTRIES_MAX: usize = 16_384;
 /// The most services of one caller, so that a caller that invents names cannot fill the table.
 const SERVICES_MAX: usize = 64;
 
+/// The most pairs of all guests together, so that they leave room for members.
+const GUEST_ENTRIES_MAX: usize = ENTRIES_MAX / 2;
+
 /// The receiver of a notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Recipient {
@@ -21,11 +24,19 @@ pub(crate) enum Recipient {
     Guest(ConnectionId),
 }
 
+impl Recipient {
+    const fn is_guest(self) -> bool {
+        matches!(self, Self::Guest(_))
+    }
+}
+
 /// The callers that this node has refused for want of a service or of one of its methods.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedCallers {
     /// Each caller with the hash of a service's name. A collision only causes a needless notice.
     entries: BTreeSet<(Recipient, u64)>,
+    /// The number of `entries` that are of guests.
+    guest_entries: usize,
     /// The version of the view by which the table was last pruned.
     view_version: Option<u64>,
 }
@@ -35,9 +46,10 @@ impl RefusedCallers {
     /// notice.
     pub(crate) fn insert(&mut self, caller: Recipient, service: &str) {
         let has_room = self.entries.len() < ENTRIES_MAX
+            && (!caller.is_guest() || self.guest_entries < GUEST_ENTRIES_MAX)
             && self.entries.range(entries_of(caller)).count() < SERVICES_MAX;
-        if has_room {
-            self.entries.insert((caller, fnv1a(service.as_bytes())));
+        if has_room && self.entries.insert((caller, fnv1a(service.as_bytes()))) {
+            self.guest_entries += usize::from(caller.is_guest());
         }
     }
 
@@ -57,6 +69,7 @@ impl RefusedCallers {
     pub(crate) fn remove(&mut self, caller: Recipient) {
         while let Some(&entry) = self.entries.range(entries_of(caller)).next() {
             self.entries.remove(&entry);
+            self.guest_entries -= usize::from(caller.is_guest());
         }
     }
 
@@ -70,6 +83,7 @@ impl RefusedCallers {
             }
             refused != added
         });
+        self.guest_entries -= callers.iter().filter(|caller| caller.is_guest()).count();
         callers
     }
 }
@@ -108,6 +122,19 @@ mod tests {
             table.insert(GUEST, &number.to_string());
         }
         assert_eq!(table.entries.len(), SERVICES_MAX);
+    }
+
+    #[test]
+    fn guests_leave_room_for_members() {
+        let mut table = RefusedCallers::default();
+        for connection in 0..ENTRIES_MAX as u64 {
+            table.insert(Recipient::Guest(ConnectionId(connection)), "a");
+        }
+        table.insert(member(1), "b");
+        assert_eq!(table.take("b"), [member(1)]);
+
+        assert_eq!(table.take("a").len(), GUEST_ENTRIES_MAX);
+        assert_eq!(table.guest_entries, 0);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use chinwag_core::rpc::{Code, Fingerprint, MethodName, Shape, Status};
 
 use crate::base::limits::VALIDATED_IN_PLACE_MAX;
+use crate::base::proof::Proof;
 use crate::base::runtime::BoxFuture;
 use crate::base::sync::lock;
 use crate::health::condition::Conditions;
@@ -62,6 +63,8 @@ pub(crate) struct About {
     pub(crate) fingerprint: Fingerprint,
     /// Whether callers must send the layouts of their message types ([`Service::IS_STRICT`]).
     pub(super) is_strict: bool,
+    /// Whether the method or its service is [open to guests](Service::IS_OPEN_TO_GUESTS).
+    pub(super) is_open_to_guests: bool,
     pub(crate) meter: Arc<Meter>,
     /// The measured speed of the handler, which decides whether it may run inline in its
     /// connection's task.
@@ -79,6 +82,13 @@ pub(crate) struct About {
 }
 
 impl About {
+    /// Returns whether a caller with this `proof` may call the method (`docs/protocol.md` §5.19.3).
+    /// Every call and message passes this test, in [`Registry::find`].
+    #[inline]
+    fn admits(&self, proof: Proof) -> bool {
+        self.is_open_to_guests || !proof.is_confined()
+    }
+
     /// Returns whether a request of `len` bytes is known in advance to be too slow to handle
     /// inline: the handler is declared long, or the request is too large to validate quickly.
     pub(crate) fn is_long(&self, len: usize) -> bool {
@@ -243,9 +253,13 @@ impl Registry {
         drop(writer);
     }
 
-    /// Returns the method that `call` names. Fails if the service or method is unknown, or if the
-    /// caller's fingerprint or layouts do not match.
-    pub(crate) fn find(&self, call: MethodName<'_>) -> Result<Arc<dyn RegisteredMethod>, Status> {
+    /// Returns the method that `call` names. Fails if the service or method is unknown, if it is
+    /// closed to a caller with this `proof`, or if the caller's fingerprint or layouts do not match.
+    pub(crate) fn find(
+        &self,
+        call: MethodName<'_>,
+        proof: Proof,
+    ) -> Result<Arc<dyn RegisteredMethod>, Status> {
         let services = self.services.load();
         let Some(methods) = services.get(call.service) else {
             return Err(Status::new(
@@ -265,6 +279,15 @@ impl Registry {
             );
             return Err(Status::new(Code::UnknownMethod, text));
         };
+
+        if !registered.about().admits(proof) {
+            let text = format!(
+                "{}.{} is not open to a guest's certificate: use a member's certificate, or open a \
+                 method of your own with `#[method(guests)]`",
+                call.service, call.method
+            );
+            return Err(Status::new(Code::PermissionDenied, text));
+        }
 
         let About { fingerprint, is_strict, .. } = *registered.about();
         mismatch::check(call, fingerprint, is_strict)?;
@@ -316,6 +339,7 @@ impl LastMethod {
         &mut self,
         registry: &Registry,
         call: MethodName<'_>,
+        proof: Proof,
     ) -> Result<Arc<dyn RegisteredMethod>, Status> {
         let version = registry.version.load(Ordering::Acquire);
         if let Some((cached_version, last)) = &self.0
@@ -323,11 +347,12 @@ impl LastMethod {
             && let Some(last) = last.upgrade()
             && let &About { service, method, fingerprint, .. } = last.about()
             && call == (MethodName { service, method, fingerprint })
+            && last.about().admits(proof)
         {
             return Ok(last);
         }
 
-        let registered = registry.find(call)?;
+        let registered = registry.find(call, proof)?;
         self.0 = Some((version, Arc::downgrade(&registered)));
         Ok(registered)
     }
@@ -363,14 +388,16 @@ impl MethodCache {
     }
 
     /// Looks up the method `call` in `registry`, and caches it under the peer's number `id`.
+    /// `proof` is the peer's, so the cache has only methods that the peer may call.
     pub(crate) fn find(
         &mut self,
         registry: &Registry,
         id: u16,
         call: MethodName<'_>,
+        proof: Proof,
     ) -> Result<Arc<dyn RegisteredMethod>, Status> {
         let place = usize::from(id);
-        let registered = registry.find(call)?;
+        let registered = registry.find(call, proof)?;
         mismatch::log_unchecked(call, registered.about().fingerprint);
         if self.methods.len() <= place {
             self.methods.resize(place + 1, None);

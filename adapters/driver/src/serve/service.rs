@@ -61,6 +61,15 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// call runs if its fingerprint matches, so that nodes can adopt layouts one at a time.
     const IS_STRICT: bool = false;
 
+    /// Whether the holder of a guest's certificate may call all methods of the service.
+    /// [`Handler::IS_OPEN_TO_GUESTS`] opens a single one. Default `false`: such calls fail as
+    /// [`PermissionDenied`](crate::Code::PermissionDenied) before any interceptor runs, and one-way
+    /// messages are lost. With the macros, write `guests` in `#[service]` or `#[method]`.
+    ///
+    /// It does not concern guests that have the secret or a member's certificate, which may call
+    /// every method. [`Caller::proof`](crate::server::Caller::proof) tells them apart.
+    const IS_OPEN_TO_GUESTS: bool = false;
+
     /// Whether the service's one-way messages have a mailbox of their own, so that they neither
     /// wait for those of other services nor delay them. Set it for a service whose handlers are
     /// serial or slow. Default `false`: it shares a mailbox with all other such services, and the
@@ -141,6 +150,7 @@ pub trait Service: Sized + Send + Sync + 'static {
 impl<S: Service> Service for Arc<S> {
     const NAME: &'static str = S::NAME;
     const IS_STRICT: bool = S::IS_STRICT;
+    const IS_OPEN_TO_GUESTS: bool = S::IS_OPEN_TO_GUESTS;
     const HAS_OWN_MAILBOX: bool = S::HAS_OWN_MAILBOX;
     const IS_ISOLATED: bool = S::IS_ISOLATED;
     const NEEDS: &'static [&'static str] = S::NEEDS;
@@ -207,6 +217,10 @@ pub trait Handler<M: Method>: Service {
     /// parallel from the start, in no fixed order.
     const IS_SERIAL: bool = false;
 
+    /// Whether the holder of a guest's certificate may call this method, although its service is
+    /// not [open to guests](Service::IS_OPEN_TO_GUESTS). Default `false`.
+    const IS_OPEN_TO_GUESTS: bool = false;
+
     /// The names of the conditions that this method needs, beside [`Service::NEEDS`].
     const NEEDS: &'static [&'static str] = &[];
 
@@ -241,6 +255,10 @@ pub trait StreamHandler<M: Streaming>: Service {
     /// It does not make the stream yield to other calls. The caller chooses that, with
     /// [`CallOptions::background`](crate::client::CallOptions::background).
     const IS_BACKGROUND: bool = false;
+
+    /// Whether the holder of a guest's certificate may call this method. See
+    /// [`Handler::IS_OPEN_TO_GUESTS`].
+    const IS_OPEN_TO_GUESTS: bool = false;
 
     /// The names of the conditions that this method needs, beside [`Service::NEEDS`].
     const NEEDS: &'static [&'static str] = &[];

@@ -117,7 +117,8 @@ impl Tasks {
             // This refills `spares`. For a handler that was polled, it has happened already.
             self.waker();
         }
-        self.home.shared.node.begin_handler(begun.registered.about().is_background);
+        let is_background = begun.registered.about().is_background;
+        self.home.shared.node.begin_handler(is_background, self.home.link.proof());
 
         let seat = match self.spares.pop() {
             Some(idle) => idle.give(begun).unwrap_or_else(|begun| self.spawn(begun)),
@@ -264,7 +265,7 @@ impl Home {
     /// queue of handlers that wait to start.
     #[inline]
     fn release(&self, begun: &Begun) {
-        self.shared.node.end_handler(begun.registered.about().is_background);
+        self.shared.node.end_handler(begun.registered.about().is_background, self.link.proof());
         self.link.gates.of(begun.id.priority()).leave(&begun.entrant);
     }
 }

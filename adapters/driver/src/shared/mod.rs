@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use chinwag_core::__driver::rpc::GUEST_SHARE_DIVISOR;
 use chinwag_core::membership::{Membership, Snapshot};
 use chinwag_core::select::{NodeSelector, Spread};
 
@@ -19,6 +20,7 @@ pub(crate) use self::handle::{EndsWithRuntime, Handle, SharedRef};
 pub(crate) use self::membership::Endpoint;
 use self::membership::SharedSeal;
 use crate::balance::ServiceCalls;
+use crate::base::proof::Proof;
 use crate::base::sharded::Numbers;
 use crate::health::condition::Conditions;
 use crate::health::part;
@@ -59,6 +61,8 @@ pub(crate) struct Shared {
     pub(crate) refused_callers: Mutex<RefusedCallers>,
     /// One-way messages that wait for their handlers.
     pub(crate) mailboxes: Mailboxes,
+    /// The mailboxes of the holders of guests' certificates, which have their own limits.
+    pub(crate) guest_mailboxes: Mailboxes,
     /// The per-method counters of the calls that this node makes.
     pub(crate) meters: Meters,
     /// The state of this node's balanced calls, by service.
@@ -106,7 +110,7 @@ impl Shared {
         let registry = Registry::on(node.tasks.clone());
         // Every member streams its member list to guests (docs/protocol.md §5.15).
         if !node.is_guest {
-            registry.add(Guests, &conditions).expect("it is the first service");
+            registry.add(Guests::default(), &conditions).expect("it is the first service");
         }
 
         // The links pass inbound calls back to this value, through a weak reference.
@@ -127,7 +131,8 @@ impl Shared {
                 selector: ArcSwap::from_pointee(selector.unwrap_or_else(|| Box::new(Spread))),
                 registry,
                 refused_callers: Mutex::default(),
-                mailboxes: Mailboxes::new(&node, node.nonce),
+                mailboxes: Mailboxes::new(&node, node.nonce, 1),
+                guest_mailboxes: Mailboxes::new(&node, !node.nonce, GUEST_SHARE_DIVISOR),
                 meters: Meters::default(),
                 balanced: ByName::default(),
                 subscriptions: Subscriptions::default(),
@@ -143,6 +148,12 @@ impl Shared {
                 node,
             }
         })
+    }
+
+    /// Returns the mailboxes of the senders with this `proof` (docs/protocol.md §5.19.7).
+    #[inline]
+    pub(crate) fn mailboxes_of(&self, proof: Proof) -> &Mailboxes {
+        if proof.is_confined() { &self.guest_mailboxes } else { &self.mailboxes }
     }
 
     /// Returns a new id for a caller on this node, such as a client or a handler. Callers whose

@@ -13,6 +13,7 @@ use chinwag_core::time::Instant;
 use tracing::Span;
 
 use crate::base::caught_panic::record_caught_panic;
+use crate::base::proof::Proof;
 use crate::base::runtime::Runtime;
 use crate::base::sync::lock;
 use crate::stats::counters::Role;
@@ -99,7 +100,8 @@ pub trait Interceptor: Send + Sync + 'static {
     }
 
     /// Runs before the call. An error ends the call: nothing is sent (outbound) or no handler runs
-    /// (inbound), and the caller's status says so.
+    /// (inbound), and the caller's status says so. To refuse a caller, return
+    /// [`Code::PermissionDenied`], which no client retries.
     ///
     /// # Errors
     /// The status that the call ends with.
@@ -124,6 +126,7 @@ pub struct CallInfo {
     pub(crate) method: &'static str,
     pub(crate) peer: NodeId,
     pub(crate) is_guest: bool,
+    pub(crate) proof: Proof,
     pub(crate) is_one_way: bool,
     pub(crate) headers: Headers,
     pub(crate) deadline: Option<Instant>,
@@ -146,14 +149,21 @@ impl CallInfo {
     }
 
     /// Returns the id of the node at the other end. For an inbound call, it is the id that the
-    /// caller claims.
+    /// caller claims, unless [`proof`](Self::proof) is a certificate.
     pub fn peer(&self) -> NodeId {
         self.peer
     }
 
-    /// Returns whether the caller is a [`Guest`](crate::Guest) rather than a member.
+    /// Returns whether the caller is a [`Guest`](crate::Guest) rather than a member. This is the
+    /// caller's own claim, except that it is always `true` with a guest's certificate.
     pub fn is_guest(&self) -> bool {
         self.is_guest
+    }
+
+    /// Returns the credentials with which the caller has authenticated. For an outbound call, they
+    /// are the best that this node has.
+    pub fn proof(&self) -> Proof {
+        self.proof
     }
 
     /// Returns whether this is a one-way message, which gets no answer.

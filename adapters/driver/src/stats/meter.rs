@@ -14,9 +14,9 @@ use crate::base::sharded::Sharded;
 use crate::stats::counters::{Count, MethodStats, Role};
 use crate::stats::latency::{Histogram, Latency};
 
-/// The number of error counters. Known codes are 1 to 12, and index 0 counts codes of later
+/// The number of error counters. Known codes are 1 to 13, and index 0 counts codes of later
 /// versions.
-const CODES: usize = 13;
+const CODES: usize = 14;
 
 /// The live counters of one method's inbound or outbound calls. They are relaxed atomics, sharded
 /// by thread to avoid contention. Threads may share a shard, and a read sums all shards.

@@ -17,7 +17,7 @@ use crate::rpc::send::overload::Outcome;
 use crate::rpc::send::scheduler::Owner;
 use crate::rpc::stream::event::Event;
 use crate::rpc::stream::{Held, HeldKind, ORDER};
-use crate::rpc::types::config::{ANSWERS_FACTOR, COPY_LEN_MAX};
+use crate::rpc::types::config::COPY_LEN_MAX;
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::types::headers::Headers;
 use crate::rpc::types::ids::StreamRef;
@@ -64,8 +64,7 @@ impl Connection {
         }
 
         // The remaining checks bound the memory of unsent responses and of unhandled events.
-        let backlog_max = self.config.outbound_len_max.saturating_mul(ANSWERS_FACTOR);
-        if self.frame_buffer.len() >= backlog_max {
+        if self.frame_buffer.len() >= self.config.backlog_max() {
             let why = "the caller does not read its answers (`outbound_len_max`)";
             return Some((Code::Overloaded, why));
         }

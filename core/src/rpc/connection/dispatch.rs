@@ -5,6 +5,7 @@
 //! which says how much request budget its sender has released, and confirms one-way messages
 //! (§5.12.11).
 
+use super::guest::is_open_to_guests;
 use super::{Connection, Phase};
 use crate::clock::Timestamp;
 use crate::rpc::flow::receive_budgets::{charge_of_message, is_large};
@@ -41,9 +42,11 @@ impl Connection {
     pub(crate) fn read(&mut self, now: Now, receiver: &mut Receiver) -> Result<(), CloseReason> {
         if let Phase::Greeting { hello, .. } = &self.phase {
             let accepted = hello.accept(&self.config, receiver.waiting())?;
-            let Some(Accepted { peer, offer, len }) = accepted else {
+            let Some(Accepted { mut peer, offer, len }) = accepted else {
                 return Ok(());
             };
+            // A certificate outranks the hello (§5.19.1).
+            peer.is_guest |= self.is_confined();
 
             receiver.skip(len);
             // The read buffer may grow now that the peer is accepted.
@@ -145,6 +148,10 @@ impl Connection {
         let body_len = header.body_len as usize;
         if body_len > SKIP_LEN_MAX {
             return Err(CloseReason::Protocol("a body has at most 256 MiB"));
+        }
+        if self.is_confined() && !is_open_to_guests(header.kind) {
+            self.stats.gossip_dropped += 1;
+            return Ok(Verdict::Skip);
         }
 
         match header.kind {

@@ -21,6 +21,7 @@ mod deadlines;
 mod dispatch;
 mod fast_path;
 mod go_away;
+pub(super) mod guest;
 mod heartbeat;
 mod moving;
 mod numbered;
@@ -40,6 +41,7 @@ use core::fmt;
 use self::heartbeat::Heartbeat;
 use crate::clock::SharedHlc;
 use crate::rpc::flow::answers::Answers;
+use crate::rpc::flow::budget::Charge;
 use crate::rpc::flow::receive_budgets::ReceiveBudgets;
 use crate::rpc::flow::reports::Reports;
 use crate::rpc::recv::inbound::Inbound;
@@ -267,6 +269,8 @@ pub struct Connection {
     heartbeat: Heartbeat,
     pub(crate) away: GoAway,
     pub(crate) refusals: Refusals,
+    /// The charge for the queued output, if the peer has shown a guest's certificate.
+    guest_unread: Option<Charge>,
     pub(crate) stats: Stats,
 }
 
@@ -338,6 +342,7 @@ impl Connection {
             heartbeat: Heartbeat::after_sending(now.mono, 0),
             away: GoAway::default(),
             refusals: Refusals::default(),
+            guest_unread: None,
             stats: Stats::default(),
             config,
         };
@@ -484,6 +489,7 @@ impl Connection {
             self.begin_waiting(now);
             self.streams.notify_all(&self.scheduler, &self.frame_buffer, &mut self.events);
         }
+        self.charge_unread();
         self.close_if_drained();
         moved
     }
@@ -512,6 +518,8 @@ impl Connection {
     /// Moves all pending events into `events`, oldest first. Does nothing unless `events` is empty.
     /// The two queues are swapped, so the allocation of `events` is reused.
     pub(crate) fn take_events(&mut self, events: &mut VecDeque<Event>) {
+        // A driver comes here after every read and answer, also while it cannot write.
+        self.charge_unread();
         if events.is_empty() {
             core::mem::swap(&mut self.events, events);
         }

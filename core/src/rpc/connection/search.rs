@@ -25,7 +25,7 @@ impl Connection {
         #[rustfmt::skip]
         let Self {
             side: _, config: _, stamps: _, stats: _, heartbeat: _, unsent: _, write_size: _,
-            refusals: _, one_ways: _,
+            refusals: _, one_ways: _, guest_unread: _,
             phase, frame_buffer, scheduler, streams, answers, budgets, reports,
             events, pending, calls, inbound, deadlines, methods, pings, away, channels,
         } = self;

@@ -12,6 +12,8 @@ pub(crate) struct Stamps {
     clock: Arc<SharedHlc>,
     /// The number of received timestamps that the clock refused as too far ahead.
     pub(crate) refused: u64,
+    /// Whether the peer has shown a guest's certificate.
+    pub(crate) is_from_guest: bool,
     /// Whether all outgoing timestamps are 0, so that a state-space search sees equal states after
     /// different orders of sending.
     #[cfg(feature = "fuzzing")]
@@ -23,6 +25,7 @@ impl Stamps {
         Self {
             clock,
             refused: 0,
+            is_from_guest: false,
             #[cfg(feature = "fuzzing")]
             are_zero: false,
         }
@@ -52,7 +55,9 @@ impl Stamps {
 
     /// Advances the clock past a received timestamp. A timestamp too far ahead is only counted.
     pub(crate) fn observe(&mut self, now: Now, stamp: Timestamp) {
-        if self.clock.observe(now.wall, stamp).is_err() {
+        // A guest must not push the clock so far that members refuse this node's stamps (§5.19.4).
+        let is_too_far = self.is_from_guest && !self.clock.is_within_half_drift(now.wall, stamp);
+        if is_too_far || self.clock.observe(now.wall, stamp).is_err() {
             self.refused += 1;
         }
     }

@@ -85,6 +85,13 @@ impl Budget {
         Arc::new(Self { is_undivided: true, ..Self::bare(max, parent) })
     }
 
+    /// Returns a budget that connections can draw on in place of `node`. They then use at most
+    /// `max` bytes of `node`, and as many of its overflow budget.
+    pub(crate) fn part_of(node: &Arc<Self>, max: usize) -> Arc<Self> {
+        let overflow = Some(Self::within(max, node.overflow.clone()));
+        Arc::new(Self { is_undivided: true, overflow, ..Self::bare(max, Some(node.clone())) })
+    }
+
     fn bare(max: usize, parent: Option<Arc<Self>>) -> Self {
         Self { held: AtomicUsize::new(0), max, parent, is_undivided: false, overflow: None }
     }

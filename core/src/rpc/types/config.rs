@@ -274,6 +274,11 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Returns the bytes of unsent small frames from which a connection refuses requests.
+    pub(crate) const fn backlog_max(&self) -> usize {
+        self.outbound_len_max.saturating_mul(ANSWERS_FACTOR)
+    }
+
     /// Checks that every value is in its range.
     ///
     /// # Errors

@@ -43,6 +43,9 @@ pub enum Code {
     ConnectionLost,
     /// The handler or the driver failed without producing an answer, for example by a panic.
     Internal,
+    /// The caller may not make this call: the method is closed to a guest's certificate, or an
+    /// interceptor has refused the caller. No client retries it, and it moves no key.
+    PermissionDenied,
     /// A code that this version does not know, with its number on the wire.
     Other(u16),
 }
@@ -63,6 +66,7 @@ impl Code {
             Self::Unavailable => 10,
             Self::ConnectionLost => 11,
             Self::Internal => 12,
+            Self::PermissionDenied => 13,
             Self::Other(code) => code,
         }
     }
@@ -82,6 +86,7 @@ impl Code {
             10 => Self::Unavailable,
             11 => Self::ConnectionLost,
             12 => Self::Internal,
+            13 => Self::PermissionDenied,
             other => Self::Other(other),
         }
     }
@@ -91,7 +96,11 @@ impl Code {
     const fn says_never_ran(self) -> bool {
         matches!(
             self,
-            Self::UnknownService | Self::UnknownMethod | Self::SchemaMismatch | Self::Unavailable
+            Self::UnknownService
+                | Self::UnknownMethod
+                | Self::SchemaMismatch
+                | Self::Unavailable
+                | Self::PermissionDenied
         )
     }
 }
@@ -180,7 +189,7 @@ impl Status {
     /// | code | may have run |
     /// |---|---|
     /// | `AppError`, `Cancelled`, `Internal` | yes |
-    /// | `UnknownService`, `UnknownMethod`, `SchemaMismatch` | no |
+    /// | `UnknownService`, `UnknownMethod`, `SchemaMismatch`, `PermissionDenied` | no |
     /// | `Overloaded` | if the answer was dropped, or an earlier attempt may have run |
     /// | `Unavailable` | if an earlier attempt may have run, or a subscription has ended |
     /// | `DeadlineExceeded`, `PeerGone` | unless [`never_sent`](Self::never_sent) |

@@ -80,6 +80,17 @@ impl Survey {
         self.select(|state| matches!(state, MemberState::Unknown(_)))
     }
 
+    /// Returns the same members, by the reason why they do not report.
+    pub(crate) fn unknown_by_reason(&self) -> BTreeMap<&str, Vec<u64>> {
+        let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+        for (id, state) in &self.members {
+            if let MemberState::Unknown(reason) = state {
+                by_reason.entry(reason.as_str()).or_default().push(*id);
+            }
+        }
+        by_reason
+    }
+
     pub(crate) fn silent(&self) -> Ids {
         self.select(|state| matches!(state, MemberState::Silent(_)))
     }

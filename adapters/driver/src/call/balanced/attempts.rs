@@ -695,6 +695,7 @@ fn is_worth_another(status: &Status, kind: Kind) -> bool {
     let is_idempotent = kind == Kind::Idempotent;
     match status.code {
         Code::TooLarge | Code::DeadlineExceeded | Code::Cancelled => false,
+        Code::PermissionDenied => false,
         Code::ConnectionLost | Code::PeerGone | Code::Unavailable | Code::Overloaded => {
             is_idempotent || !status.may_have_run()
         }

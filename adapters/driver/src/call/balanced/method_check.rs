@@ -46,7 +46,9 @@ impl Asked {
         match code {
             Some((Code::UnknownService, false)) => self.insert(shared, Missing::Service),
             Some((Code::UnknownMethod, false)) => self.insert(shared, Missing::Method(self.method)),
-            None | Some((Code::AppError | Code::SchemaMismatch, _)) => self.remove(shared),
+            None | Some((Code::AppError | Code::SchemaMismatch | Code::PermissionDenied, _)) => {
+                self.remove(shared)
+            }
             // The member has the method, and must get its calls as soon as it has started.
             Some(_) if failure.is_some_and(is_start_refusal) => self.remove(shared),
             // The member may not have looked for the method.
@@ -157,7 +159,8 @@ pub(in crate::call) async fn check(
     let asked = Asked { member: target.peer, service, method, at: shared.node.runtime.now().mono };
     let name = MethodName { service, method, fingerprint: CHECK_FINGERPRINT };
     let failure = if shared.node.is_at(target.peer) {
-        shared.registry.find(name).err().map(|status| answer_check(shared, name, status))
+        let found = shared.registry.find(name, shared.node.proof());
+        found.err().map(|status| answer_check(shared, name, status))
     } else {
         send_empty(target, name, deadline).await
     };

@@ -263,8 +263,13 @@ impl ChannelTask {
 
     fn to_received(&self, Message { headers, body, attachments, .. }: Message) -> ReceivedRequest {
         let node = &self.target.shared.node;
-        let caller =
-            Caller { id: node.id, epoch: node.epoch(), addr: node.addr(), is_guest: false };
+        let caller = Caller {
+            id: node.id,
+            epoch: node.epoch(),
+            addr: node.addr(),
+            is_guest: false,
+            proof: node.proof(),
+        };
         let request = InboundRequest {
             deadline: None,
             headers,

@@ -208,7 +208,8 @@ impl Target {
         if node.is_at(self.peer) {
             self.check_local(&request)?;
             let registry = &self.shared.registry;
-            let found = registry.find(name).and_then(|method| shaped(method, Shape::UNARY));
+            let found = registry.find(name, node.proof());
+            let found = found.and_then(|method| shaped(method, Shape::UNARY));
             found.inspect_err(|status| registry.count_refused_one_way(name, status.code))?;
         }
 

@@ -62,6 +62,7 @@ impl LinkTask {
         }
         if let Some(CloseReason::ForeignCluster { theirs, .. }) = &self.ended
             && let Some(from) = self.remote
+            && !self.link.proof().is_confined()
         {
             self.node.inbox.report(Report::Foreign(from, theirs.to_string()));
         }

@@ -55,6 +55,11 @@ fn subject_of_warning(
     remote: Option<SocketAddr>,
     reason: &CloseReason,
 ) -> Option<String> {
+    // The holder of a guest's certificate could invent reasons, and so hide those of members.
+    if link.proof().is_confined() {
+        return None;
+    }
+
     match (reason, link.target) {
         (CloseReason::Version { .. } | CloseReason::Format { .. }, _) => Some(reason.to_string()),
         // Each old node has to be upgraded, so each gets a warning of its own.

@@ -11,6 +11,7 @@ mod closing;
 mod ending;
 mod events;
 mod log;
+mod proof;
 mod receive_buffer;
 mod silence;
 mod socket;
@@ -233,6 +234,9 @@ impl Future for LinkTask {
 
             let mut has_progressed = this.establish(cx, now);
             let received = this.read(cx, now);
+            if received > 0 && this.link.proof.get().is_none() {
+                this.take_proof(now);
+            }
             // The peer must still be trusted before its bytes are handled.
             if let Some(trust) = &mut this.trust
                 && let Io::Open(stream) = &this.io

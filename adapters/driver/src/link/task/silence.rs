@@ -19,7 +19,8 @@ impl LinkTask {
 
         match step {
             Some(SilenceStep::Ping) => self.link.state.lock().machine.ping(),
-            Some(SilenceStep::TestDial) => {
+            // A guest cannot be dialled, and its id may be a member's.
+            Some(SilenceStep::TestDial) if !peer.is_guest => {
                 self.link.set_silent(true);
                 let to = self.links.table(|table| table.destination(peer.id));
                 self.test_dial = to.map(|to| self.node.runtime.connect(to.addr));

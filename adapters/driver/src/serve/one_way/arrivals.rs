@@ -79,7 +79,9 @@ impl Arrivals {
     /// which its one-way messages wait for. Call it once the peer's hello is accepted.
     #[cold]
     pub(in crate::serve) fn connect(&mut self) {
-        self.origin = self.link.name_record(|origin| self.shared.mailboxes.connect(origin));
+        self.origin = self
+            .link
+            .name_record(|origin| self.shared.mailboxes_of(self.link.proof()).connect(origin));
     }
 
     /// Starts a one-way message's handler inline, or queues the message in its mailbox. Discards a
@@ -137,7 +139,12 @@ impl Arrivals {
             return Delivery::InPlace;
         }
 
-        if self.shared.mailboxes.push(&mut queue, method, received, label.number) {
+        if self.shared.mailboxes_of(self.link.proof()).push(
+            &mut queue,
+            method,
+            received,
+            label.number,
+        ) {
             queue.intake.take(label);
             return Delivery::Queued;
         }
@@ -153,7 +160,7 @@ impl Arrivals {
         let mailbox = match self.mailboxes.get(&id) {
             Some(mailbox) => mailbox.clone(),
             None => {
-                let mailbox = self.shared.mailboxes.of(self.origin?, id)?;
+                let mailbox = self.shared.mailboxes_of(self.link.proof()).of(self.origin?, id)?;
                 mailbox.attach(&self.link);
                 self.mailboxes.insert(id, mailbox.clone());
                 mailbox
@@ -178,7 +185,7 @@ impl Arrivals {
             has_claim && !queue.is_empty()
         };
         if needs_task {
-            MailboxTask::spawn(&self.shared, mailbox.clone());
+            MailboxTask::spawn(&self.shared, mailbox.clone(), self.link.proof());
         }
 
         // The receipt goes to all of the mailbox's links, but a drop concerns only this one.
@@ -203,7 +210,7 @@ impl Arrivals {
             mailbox.detach(&self.link);
         }
         if let Some(origin) = self.origin.take() {
-            self.shared.mailboxes.disconnect(origin);
+            self.shared.mailboxes_of(self.link.proof()).disconnect(origin);
         }
     }
 }

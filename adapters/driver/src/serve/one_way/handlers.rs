@@ -72,10 +72,10 @@ pub(super) struct Running {
 }
 
 impl AllHandlers {
-    pub(super) fn new(node: &NodeState) -> Arc<Self> {
+    pub(super) fn new(node: &NodeState, divisor: usize) -> Arc<Self> {
         Arc::new(Self {
             count: AtomicUsize::new(0),
-            count_max: node.one_way_handlers_max(),
+            count_max: node.one_way_handlers_max() / divisor,
             local_len_max: node.rpc.request_budget as usize / 2,
             ended: AtomicU64::new(0),
             room: WaitList::default(),

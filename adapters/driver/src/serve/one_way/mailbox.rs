@@ -69,12 +69,13 @@ pub(super) struct Queued {
 pub(super) type Outcome = (u64, Option<Code>);
 
 impl Mailboxes {
-    pub(crate) fn new(node: &NodeState, seed: u64) -> Self {
+    /// Creates mailboxes that may use one in `divisor` of the node's limits.
+    pub(crate) fn new(node: &NodeState, seed: u64, divisor: usize) -> Self {
         Self {
             records: Mutex::new(Records::new(&node.rpc, seed)),
             len: AtomicUsize::new(0),
-            len_max: node.budget.max().max(MAILBOX_LEN_MAX),
-            handlers: AllHandlers::new(node),
+            len_max: (node.budget.max() / divisor).max(MAILBOX_LEN_MAX),
+            handlers: AllHandlers::new(node, divisor),
             warned: Mutex::default(),
         }
     }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use chinwag_core::__driver::rpc::channel::Receipt;
 use chinwag_core::time::Instant;
 
-use super::mailbox::{Mailbox, Queued};
+use super::mailbox::{Mailbox, Mailboxes, Queued};
 use super::starter::{HandlerStarter, Pause};
 use crate::base::limits::RECEIPT_INTERVAL;
+use crate::base::proof::Proof;
 use crate::life::owned_task::OwnedTask;
 use crate::life::unfinished::Work;
 use crate::shared::SharedRef;
@@ -18,6 +19,8 @@ use crate::shared::SharedRef;
 pub(super) struct MailboxTask {
     shared: SharedRef,
     mailbox: Arc<Mailbox>,
+    /// The credentials of the mailbox's sender.
+    proof: Proof,
     /// The earliest time for the next receipt while only short handlers run.
     report_at: Instant,
     has_emptied: bool,
@@ -27,10 +30,11 @@ pub(super) struct MailboxTask {
 impl MailboxTask {
     /// Spawns the task for `mailbox`. The caller must hold the claim (the right to start the
     /// mailbox's messages), which passes to the task.
-    pub(super) fn spawn(shared: &SharedRef, mailbox: Arc<Mailbox>) {
+    pub(super) fn spawn(shared: &SharedRef, mailbox: Arc<Mailbox>, proof: Proof) {
         let task = Self {
             shared: shared.clone(),
             mailbox,
+            proof,
             report_at: Instant::ZERO,
             has_emptied: false,
             _work: shared.node.one_ways_in.begin(),
@@ -40,11 +44,12 @@ impl MailboxTask {
 
     /// Starts the queued messages until the mailbox is empty, and sends receipts for them.
     async fn run(mut self) {
-        let mut starter = HandlerStarter::new(&self.shared, self.mailbox.handlers.clone());
+        let mut starter =
+            HandlerStarter::new(&self.shared, self.mailbox.handlers.clone(), self.proof);
 
         // The result of each message is recorded by the next `pop`, under the same lock.
         let mut last = None;
-        while let Some(queued) = self.shared.mailboxes.pop(&self.mailbox, last.take()) {
+        while let Some(queued) = self.mailboxes().pop(&self.mailbox, last.take()) {
             let Queued { method, received, number, .. } = queued;
 
             if starter.should_yield() {
@@ -65,6 +70,10 @@ impl MailboxTask {
         self.report(Pause::Begins);
     }
 
+    fn mailboxes(&self) -> &Mailboxes {
+        self.shared.mailboxes_of(self.proof)
+    }
+
     /// Tells the sender which messages have started or were refused. With `Pause::Moving`, the
     /// receipt also says that the next message waits behind other senders that make progress.
     fn report(&mut self, pause: Pause) {
@@ -79,6 +88,6 @@ impl MailboxTask {
 /// Discards the queued messages if the task is dropped early, which happens when its node ends.
 impl Drop for MailboxTask {
     fn drop(&mut self) {
-        while !self.has_emptied && self.shared.mailboxes.pop(&self.mailbox, None).is_some() {}
+        while !self.has_emptied && self.mailboxes().pop(&self.mailbox, None).is_some() {}
     }
 }

@@ -15,6 +15,7 @@ use chinwag_core::time::Instant;
 
 use super::handlers::{Handlers, Names, Permit};
 use crate::base::limits::{MAILBOX_STALL_MAX, STREAK_MAX, UNTIMED_MAX};
+use crate::base::proof::Proof;
 use crate::base::received_buffers::HandlerCharge;
 use crate::base::runtime::Alarm;
 use crate::base::streak::yield_now;
@@ -58,6 +59,8 @@ pub(crate) enum Pause {
 pub(crate) struct HandlerStarter {
     shared: SharedRef,
     handlers: Arc<Handlers>,
+    /// The credentials of the mailbox's sender.
+    proof: Proof,
     method: LastMethod,
     /// The number of messages processed since the task last yielded. A slow handler sets it to
     /// `STREAK_MAX`, which forces a yield.
@@ -72,13 +75,14 @@ pub(crate) struct HandlerStarter {
 
 impl HandlerStarter {
     pub(crate) fn local(shared: &SharedRef) -> Self {
-        Self::new(shared, Handlers::new(&shared.mailboxes.handlers, true))
+        Self::new(shared, Handlers::new(&shared.mailboxes.handlers, true), shared.node.proof())
     }
 
-    pub(super) fn new(shared: &SharedRef, handlers: Arc<Handlers>) -> Self {
+    pub(super) fn new(shared: &SharedRef, handlers: Arc<Handlers>, proof: Proof) -> Self {
         Self {
             shared: shared.clone(),
             handlers,
+            proof,
             method: LastMethod::default(),
             streak: 0,
             was_long: false,
@@ -121,10 +125,11 @@ impl HandlerStarter {
         // The message passes up to three waits in order: for the limits on running handlers, for
         // the `permit` of a serial handler, and for the `limit_permit` of its `handlers_max`.
         // The service may be replaced during a wait, so look the method up again after each wait.
+        let mut guest_permit = None;
         let mut permit = None;
         let mut limit_permit = None;
         let registered = loop {
-            let found = self.method.find(&self.shared.registry, name);
+            let found = self.method.find(&self.shared.registry, name, self.proof);
             let registered = match found.and_then(|registered| shaped(registered, Shape::UNARY)) {
                 Ok(registered) => registered,
                 Err(status) => {
@@ -135,12 +140,21 @@ impl HandlerStarter {
             let &About { service, method, is_serial, .. } = registered.about();
             self.note_service(service);
 
-            let is_first_wait = permit.is_none() && limit_permit.is_none();
+            let is_first_wait =
+                guest_permit.is_none() && permit.is_none() && limit_permit.is_none();
             if is_first_wait && !self.handlers.have_room() {
                 drop(registered);
                 self.wait_for_room(&mut report).await;
+            } else if is_serial && self.proof.is_confined() && guest_permit.is_none() {
+                // Guests first wait for each other, so that a member's message waits for only one
+                // of theirs, however many mailboxes they have.
+                let permit = guest_permit.insert(self.handlers.all.permit(service));
+                if !permit.lock.served.has_reached(permit.ticket) {
+                    drop(registered);
+                    self.wait_for_turn(permit, (service, method), &mut report).await;
+                }
             } else if is_serial && permit.is_none() {
-                let permit = permit.insert(self.handlers.all.permit(service));
+                let permit = permit.insert(self.shared.mailboxes.handlers.permit(service));
                 if !permit.lock.served.has_reached(permit.ticket) {
                     drop(registered);
                     self.wait_for_turn(permit, (service, method), &mut report).await;
@@ -151,7 +165,7 @@ impl HandlerStarter {
                 drop(registered);
                 let limit_permit = limit_permit.insert(limit.join(
                     &self.shared,
-                    received.caller.id,
+                    &received.caller,
                     method,
                     None,
                     Priority::Normal,
@@ -274,6 +288,9 @@ impl HandlerStarter {
                 report(Pause::Moving);
             } else if warn_at.is_some_and(|at| at <= now) {
                 warn_at = None;
+                if !self.may_warn_of_stall(now) {
+                    continue;
+                }
                 let holder = printable(&holder());
                 tracing::warn!(
                     target: "chinwag::call",
@@ -284,6 +301,13 @@ impl HandlerStarter {
         }
 
         self.waited += self.now().since(began);
+    }
+
+    /// Returns whether to log a stall. A guest can have thousands of mailboxes, so those of all
+    /// guests share one warning a minute.
+    fn may_warn_of_stall(&self, now: Instant) -> bool {
+        let warned = &self.shared.guest_mailboxes.warned;
+        !self.proof.is_confined() || lock(warned).admit(now, "stall").is_some()
     }
 }
 

@@ -80,7 +80,7 @@ async fn read_index(router: &Arc<Router>) -> Result<Position, Status> {
     let began = runtime.now().mono;
 
     loop {
-        let found = router.finder.leader().await.ok_or_else(|| refusal(router, NO_LEADER))?;
+        let found = router.finder.leader().await.ok_or_else(|| refusal(router, NO_LEADER))??;
         if found.is_foreign {
             return Err(router.finder.founders.refusal(router.name()));
         }

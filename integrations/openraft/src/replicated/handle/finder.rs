@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use chinwag::Code;
 use chinwag::protocol::time::Instant;
+use chinwag::{Code, Status};
 use futures_lite::future::or;
 use futures_util::future::select_all;
 use tokio::sync::{OnceCell, SetOnce};
@@ -56,11 +56,38 @@ struct Search {
     joined_at: Mutex<Instant>,
     found: SearchResult,
     reasons: Mutex<Reasons>,
+    denials: Mutex<Denials>,
+}
+
+/// The nodes that have refused a probe of one search as `PermissionDenied`.
+#[derive(Default)]
+struct Denials {
+    by_node: BTreeMap<u64, Status>,
+    /// Whether any node has answered a probe.
+    is_admitted_somewhere: bool,
+}
+
+impl Denials {
+    /// Returns the refusal if most of `voters` have given one. A few that refuse by mistake must do
+    /// no more harm than dead ones.
+    fn of_majority(&self, voters: &Ids) -> Option<Status> {
+        let count = voters.iter().filter(|id| self.by_node.contains_key(id)).count();
+        if 2 * count > voters.len() { self.first() } else { None }
+    }
+
+    /// Returns the refusal if it is the only answer so far.
+    fn of_all_that_answer(&self) -> Option<Status> {
+        if self.is_admitted_somewhere { None } else { self.first() }
+    }
+
+    fn first(&self) -> Option<Status> {
+        self.by_node.values().next().cloned()
+    }
 }
 
 /// The result of a search, of which each waiting request has a clone. tokio's `watch` would wake
 /// them in a random order, so that a simulation could not be repeated.
-type SearchResult = Arc<SetOnce<Option<Found>>>;
+type SearchResult = Arc<SetOnce<Option<Result<Found, Status>>>>;
 
 impl Search {
     fn is_awaited(&self) -> bool {
@@ -98,6 +125,8 @@ enum Finding {
     Leader(Found),
     /// A probed node has reported these voters, and the search did not know all of them.
     Voters(Ids),
+    /// Most voters refuse this caller.
+    Denied(Status),
 }
 
 impl Finder {
@@ -128,8 +157,9 @@ impl Finder {
         self.abandoned.is_so()
     }
 
-    /// Waits until the leader is known. Returns `None` if this node has ended or is abandoned.
-    pub(crate) async fn leader(self: &Arc<Self>) -> Option<Found> {
+    /// Waits until the leader is known. Returns `None` if this node has ended or is abandoned, and
+    /// an error if the group refuses this caller.
+    pub(crate) async fn leader(self: &Arc<Self>) -> Option<Result<Found, Status>> {
         let abandoned = async {
             self.abandoned.wait().await;
             None
@@ -137,14 +167,14 @@ impl Finder {
         if self.is_abandoned() { None } else { or(self.find(), abandoned).await }
     }
 
-    async fn find(self: &Arc<Self>) -> Option<Found> {
+    async fn find(self: &Arc<Self>) -> Option<Result<Found, Status>> {
         if let Some(leader) = self.trusted() {
-            return Some(Found { leader, is_foreign: false });
+            return Some(Ok(Found { leader, is_foreign: false }));
         }
 
         while !self.peers.runtime.has_ended() {
             if let Some(found) = self.join_search().wait().await {
-                return Some(*found);
+                return Some(found.clone());
             }
             self.peers.runtime.cooperate().await;
         }
@@ -196,6 +226,7 @@ impl Finder {
             joined_at: Mutex::new(now),
             found: found.clone(),
             reasons: Mutex::default(),
+            denials: Mutex::default(),
         });
         *running = Arc::downgrade(&search);
         drop(running);
@@ -246,8 +277,8 @@ impl Finder {
         if is_dependent { Some(replica) } else { None }
     }
 
-    /// Searches until it finds the leader. Returns `None` if this node has ended.
-    async fn search(&self, search: &Search) -> Option<Found> {
+    /// Searches until it finds the leader, or is refused. Returns `None` if this node has ended.
+    async fn search(&self, search: &Search) -> Option<Result<Found, Status>> {
         let (mut voters, mut round_time) = self.first_round();
         // If none of these voters is a live member, the first round asks other members too.
         let mut looks_further = !self.peers.sees_any(&voters);
@@ -265,10 +296,18 @@ impl Finder {
             let first = async { select_all(asked).await.0 };
             let finding = self.peers.runtime.timeout(round_time, first).await;
             match finding {
-                Ok(Finding::Leader(leader)) => return Some(leader),
+                Ok(Finding::Leader(leader)) => return Some(Ok(leader)),
+                Ok(Finding::Denied(status)) => return Some(Err(status)),
                 Ok(Finding::Voters(more)) => voters.extend(more),
                 // The round has found no leader, so the voters may all have been replaced.
                 Err(_) => {
+                    // A distant voter that admits this caller may have missed a short first round.
+                    let denial = lock(&search.denials).of_all_that_answer();
+                    if round_time == ROUND_TIME
+                        && let Some(status) = denial
+                    {
+                        return Some(Err(status));
+                    }
                     looks_further = true;
                     round_time = ROUND_TIME;
                 }
@@ -307,7 +346,14 @@ impl Finder {
                 lock(&search.reasons).entry(id).or_insert_with(|| "it has not answered".into());
             }
 
-            let reason = match self.peers.probe(id, ROUND_TIME).await {
+            let probed = self.peers.probe(id, ROUND_TIME).await;
+            if probed.is_ok() {
+                let mut denials = lock(&search.denials);
+                denials.by_node.remove(&id);
+                denials.is_admitted_somewhere = true;
+            }
+
+            let reason = match probed {
                 Ok(answer) if self.is_of_rival(&answer) => "it is in another group".into(),
                 Ok(answer) if answer.leads => {
                     return Finding::Leader(self.record_leader(id, &answer));
@@ -323,6 +369,15 @@ impl Finder {
                     }
                 }
                 Err(status) if status.code == Code::UnknownService => "it runs no replica".into(),
+                Err(status) if status.code == Code::PermissionDenied => {
+                    let reason = format!("it refuses this caller ({status})");
+                    let mut denials = lock(&search.denials);
+                    denials.by_node.insert(id, status);
+                    if let Some(status) = denials.of_majority(voters) {
+                        return Finding::Denied(status);
+                    }
+                    reason
+                }
                 Err(status) => format!("it cannot be reached ({})", status.code),
             };
 

@@ -230,7 +230,8 @@ impl Router {
 
             let found = self.peers.runtime.timeout_at(deadline, self.finder.leader()).await;
             let Found { leader, is_foreign } = match found {
-                Ok(Some(found)) if self.now() < deadline => found,
+                Ok(Some(Ok(found))) if self.now() < deadline => found,
+                Ok(Some(Err(denial))) => break denial,
                 _ if self.peers.runtime.has_ended() => break ended(),
                 _ if self.finder.is_abandoned() => break abandoned(self.name()),
                 _ => break self.timed_out(began, timeout, &mut refusals),
@@ -416,8 +417,11 @@ impl Router {
             };
             // The probe never completes, so only the search ends this wait.
             let found = or(self.finder.leader(), probe).await;
-            if found.is_some_and(|found| found.leader == leader) {
-                continue;
+            match found {
+                Some(Ok(found)) if found.leader == leader => continue,
+                // A refused search does not show that the leader has changed.
+                Some(Err(_)) => continue,
+                _ => {}
             }
 
             // The old leader may still answer, which spares the caller an unknown outcome.
