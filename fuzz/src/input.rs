@@ -69,8 +69,13 @@ impl<'a> Input<'a> {
 
     /// Reads a two-byte length, and returns that many bytes, or all that are left.
     pub fn slice(&mut self) -> &'a [u8] {
-        let len = usize::from(self.u16()).min(self.rest.len());
-        let (taken, rest) = self.rest.split_at(len);
+        let len = usize::from(self.u16());
+        self.bytes(len)
+    }
+
+    /// Returns the next `len` bytes, or all that are left.
+    pub fn bytes(&mut self, len: usize) -> &'a [u8] {
+        let (taken, rest) = self.rest.split_at(len.min(self.rest.len()));
         self.rest = rest;
         taken
     }

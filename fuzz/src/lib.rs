@@ -10,6 +10,7 @@
 //!   drain               a leave whose work, guards and peers come and go at any time
 //!   endpoint            a connection table under any inputs; three endpoints on a bad network
 //!   stack               three whole nodes, whose drivers and users do anything in any order
+//!   guest               any frames with a guest's certificate, to nodes with a store and Raft
 //!   schedule            the input as every random choice of the simulator
 //!   seal                two nodes that seal datagrams, and a network that repeats and changes them
 //!   tls_stream          both ends of an encrypted stream, and an attacker between them
@@ -38,6 +39,7 @@ pub mod datagram;
 pub mod drain;
 pub mod endpoint;
 pub mod forge;
+pub mod guest;
 pub mod hlc;
 pub mod input;
 pub mod journal_open;
@@ -69,13 +71,14 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The list of all fuzz targets.
-pub const TARGETS: [Target; 18] = [
+pub const TARGETS: [Target; 19] = [
     ("channel", |data| _ = channel::run(data)),
     ("connection_bytes", |data| connection_bytes::run(data, allocated)),
     ("connection_ops", connection_ops::run),
     ("datagram", datagram::run),
     ("drain", drain::run),
     ("endpoint", |data| _ = endpoint::run(data)),
+    ("guest", |data| _ = guest::run(data)),
     ("hlc", hlc::run),
     ("journal_open", journal_open::run),
     ("leases", |data| _ = leases::run(data)),

@@ -16,6 +16,7 @@ use chinwag_core::rpc::{
 use chinwag_core::time::{Instant, Now};
 
 use crate::forge::{CLUSTER, WALL_START, home};
+use crate::packet::Run;
 
 /// Frame kinds (§5.2.2).
 pub const KINDS: [u8; 12] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 16, 17, 18];
@@ -204,13 +205,18 @@ impl Default for Greeting {
 
 /// Encodes a hello of node 2.
 pub fn hello(greeting: &Greeting) -> Vec<u8> {
+    hello_of(Run { id: 2, epoch: 7 }, greeting)
+}
+
+/// Encodes a hello of `sender`, with the address of node 2.
+pub fn hello_of(sender: Run, greeting: &Greeting) -> Vec<u8> {
     let [methods, calls, message_len, headers_len, window, budget, flags, reserve] =
         greeting.limits;
     let mut payload = vec![greeting.versions[0], greeting.versions[1], greeting.format];
     payload.push(u8::try_from(CLUSTER.len()).expect("a short name"));
     payload.extend_from_slice(&methods.to_le_bytes()[..2]);
     payload.extend_from_slice(&home(2).port().to_le_bytes());
-    for id in [Fence::of(CLUSTER).get(), 2, 7] {
+    for id in [Fence::of(CLUSTER).get(), sender.id, sender.epoch] {
         payload.extend_from_slice(&id.to_le_bytes());
     }
     payload.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 255, 255, 10, 0, 0, 2]);
@@ -284,7 +290,12 @@ pub fn extension(stamp: u64, timeout: u64) -> Vec<u8> {
 
 /// Encodes the `Intern` frame that gives a method the number `id` (§5.2.5).
 pub fn intern(id: u16, service: &str, method: &str) -> Vec<u8> {
-    let mut body = 9u64.to_le_bytes().to_vec();
+    intern_with(id, service, method, 9)
+}
+
+/// Encodes like [`intern`], with the method's `fingerprint`.
+pub fn intern_with(id: u16, service: &str, method: &str, fingerprint: u64) -> Vec<u8> {
+    let mut body = fingerprint.to_le_bytes().to_vec();
     for name in [service, method] {
         body.push(u8::try_from(name.len()).unwrap_or(u8::MAX));
         body.extend_from_slice(name.as_bytes());

@@ -17,8 +17,9 @@ pub const FOR_EVER: Duration = secs(3_000_000_000);
 
 /// A certificate authority of the trust domain `example.org`, with a temporary folder.
 ///
-/// The folder has `roots.pem`, `revoked.pem`, and `ID.pem` and `ID.key` for each node. Keys are
-/// fixed and Ed25519 signatures are deterministic, so simulated runs repeat.
+/// The folder has `roots.pem`, `revoked.pem`, and `ID.pem` and `ID.key` for each node. A
+/// guest's are `guest-ID.pem` and `guest-ID.key`. Keys are fixed and Ed25519 signatures are
+/// deterministic, so simulated runs repeat.
 pub struct Authority {
     folder: TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -67,15 +68,28 @@ impl Authority {
 
     /// Certifies node `id` until `life` after the start of a simulated run.
     pub fn issue(&self, id: u64, serial: u64, life: Duration) {
+        self.issue_files(&id.to_string(), serial, life);
+    }
+
+    /// Issues a guest's certificate for `id`, and returns its files. It is valid for TLS servers
+    /// too, so that only its URI limits it.
+    pub fn issue_guest(&self, id: u64, serial: u64) -> Certificates {
+        let name = format!("guest/{id}");
+        self.issue_files(&name, serial, FOR_EVER);
+        self.files(&name)
+    }
+
+    /// Writes the certificate whose URI ends with `name`, and its key.
+    fn issue_files(&self, name: &str, serial: u64, life: Duration) {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
-        let uri = format!("spiffe://example.org/{}/{id}", self.cluster);
+        let uri = format!("spiffe://example.org/{}/{name}", self.cluster);
         params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("ASCII"))];
         params.serial_number = Some(SerialNumber::from(serial));
         params.not_after = date_time_ymd(1970, 1, 1) + secs(1_700_000_000) + life;
         let key = key(serial);
         let certificate = params.signed_by(&key, &self.issuer).expect("signed");
-        self.write(&format!("{id}.pem"), &certificate.pem());
-        self.write(&format!("{id}.key"), &key.serialize_pem());
+        self.write(&file_name(name, "pem"), &certificate.pem());
+        self.write(&file_name(name, "key"), &key.serialize_pem());
     }
 
     /// Replaces the revocation list by one with these serial numbers.
@@ -100,7 +114,11 @@ impl Authority {
 
     /// Returns the files of node `id`, including the revocation list.
     pub fn certificates(&self, id: u64) -> Certificates {
-        let [chain, key] = ["pem", "key"].map(|ending| self.path(&format!("{id}.{ending}")));
+        self.files(&id.to_string())
+    }
+
+    fn files(&self, name: &str) -> Certificates {
+        let [chain, key] = ["pem", "key"].map(|ending| self.path(&file_name(name, ending)));
         Certificates::new("example.org", chain, key, self.path("roots.pem"))
             .revocation_lists(self.path("revoked.pem"))
     }
@@ -119,6 +137,10 @@ impl Authority {
         let config = Config { cluster: self.cluster.into(), ..Config::lan() };
         world.cluster_with(count, config, configure, boot).await
     }
+}
+
+fn file_name(name: &str, ending: &str) -> String {
+    format!("{}.{ending}", name.replace('/', "-"))
 }
 
 /// Returns the Ed25519 key that belongs to a serial number.

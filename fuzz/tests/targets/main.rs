@@ -2,6 +2,7 @@
 
 mod channel;
 mod endpoint;
+mod guest;
 mod leases;
 mod own_service;
 mod replay;

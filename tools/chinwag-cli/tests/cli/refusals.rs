@@ -1,5 +1,6 @@
 //! The exit code tells a refusal at the start of a connection from silence.
 
+use chinwag_admin::Admin;
 use chinwag_tests::authority::Authority;
 use chinwag_tokio::{Node, Secret};
 use tokio::net::TcpListener;
@@ -31,6 +32,31 @@ async fn a_certificate_that_either_end_does_not_trust_is_a_refusal() {
         let (code, line) = failure(members).await;
         assert!(code == 1 && line.starts_with("refused: "), "{code}: {line}");
         assert!(line.contains(cause), "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guests_certificate_is_told_that_it_is_refused() {
+    let authority = Authority::new("chinwag", [1]);
+    authority.issue_guest(99, 99);
+    let node = Node::builder(1, any_port()).certificates(authority.certificates(1));
+    let node = node.secret(Secret::from_bytes([1; 32])).rpc(patient_rpc());
+    let node = node.start().await.expect("a free port");
+    node.add_extension(Admin::Open).await.expect("it is added");
+    let seed = node.local_addr().to_string();
+
+    let backup = authority.path("backup");
+    let backup = backup.to_str().expect("text");
+    for args in [&["raft", "backup", "text", backup][..], &["leave", "1"], &["stats", "1"]] {
+        let mut command = tool(args);
+        command.args(["-s", &seed, "--trust-domain", "example.org"]).args(PATIENT);
+        command.arg("--ca").arg(authority.path("roots.pem"));
+        command.arg("--cert").arg(authority.path("guest-99.pem"));
+        command.arg("--key").arg(authority.path("guest-99.key"));
+
+        let (code, line) = failure(command).await;
+        assert!(code == 1 && line.contains("it refuses this caller"), "{code}: {line}");
+        assert!(line.contains("is not open to a guest's certificate"), "{line}");
     }
 }
 
