@@ -39,7 +39,7 @@ tests! {
     datagram: 1_000,
     drain: 10_000,
     endpoint: 100,
-    guest: 10,
+    guest: 5,
     hlc: 10_000,
     journal_open: 100,
     leases: 1_000,

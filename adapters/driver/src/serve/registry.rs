@@ -254,7 +254,7 @@ impl Registry {
     }
 
     /// Returns the method that `call` names. Fails if the service or method is unknown, if it is
-    /// closed to a caller with this `proof`, or if the caller's fingerprint or layouts do not match.
+    /// closed to a caller with this `proof`, or if the fingerprint or the layouts do not match.
     pub(crate) fn find(
         &self,
         call: MethodName<'_>,
