@@ -145,7 +145,7 @@ impl Verdict {
     pub(crate) fn of(result: &Result<(), Status>) -> Self {
         let Err(status) = result else { return Self::Takes };
         match status.code {
-            Code::UnknownMethod => Self::Takes,
+            Code::UnknownMethod | Code::PermissionDenied => Self::Takes,
             Code::Unavailable if partial_outage::is_marked(status) => Self::RefusesMethod,
             Code::UnknownService => Self::Lacks,
             Code::Unavailable => Self::Unavailable,
