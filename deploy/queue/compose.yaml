@@ -9,9 +9,6 @@ x-node: &node
   # The image is built here, and is in no registry.
   pull_policy: never
   environment:
-    # Change this to "true" once all three nodes have been healthy, and leave it so. Otherwise
-    # nodes that have lost their volumes can found an empty queue.
-    QUEUE_JOIN: "false"
     QUEUE_LISTEN: "0.0.0.0:7001"
     QUEUE_HTTP: "0.0.0.0:8001"
     QUEUE_SEEDS: "one:7001,two:7001,three:7001"

@@ -62,9 +62,6 @@ spec:
           # In a cluster with only IPv6, write [::] for 0.0.0.0.
           args: ["--listen", "0.0.0.0:7001", "--http", "0.0.0.0:8001", "--seeds", "queue:7001"]
           env:
-            # Change this to "true" once all three pods have been ready, and leave it so. Otherwise
-            # pods that have lost their disks can found an empty queue.
-            - { name: QUEUE_JOIN, value: "false" }
             - name: QUEUE_ID
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
             - { name: QUEUE_DATA, value: /var/lib/queue }

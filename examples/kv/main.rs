@@ -7,7 +7,8 @@
 //!    [..as an agent]
 //! ```
 //!
-//! In a cluster, give every node the number of nodes as `--replicas-at-least`.
+//! In a cluster or beyond loopback, give every node the number of nodes as `--replicas-at-least`.
+//! Beyond loopback, a new cluster with `--data` waits for `chinwag init`.
 //!
 //! With `--data` the documents are kept in that file and survive a crash. Without it they are in
 //! memory. The program prints the agent's events, and an `opened` event with the number of

@@ -134,7 +134,7 @@ fn a_backup_revives_a_group_that_has_lost_all_its_files() {
     };
     let (_, newest) = backups.iter().flatten().map(recover).max().expect("a backup");
     std::fs::rename(newest, file(1)).expect("renamed");
-    let mut replicas = serve(&["1", "2", "3"], folder.path(), &["--join"]);
+    let mut replicas = serve(&["1", "2", "3"], folder.path(), &[]);
     run(&["voters", &replicas[0].1, "1", "2", "3"]);
     put(&replicas[0].1, "shape", "round");
     replicas.remove(0);

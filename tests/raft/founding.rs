@@ -1,4 +1,5 @@
 //! A group that exists is not founded again, and two groups of one name never mix.
+//! That holds even for replicas that have `may_found(true)` at every start.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -25,7 +26,7 @@ fn open(world: &World, host: u32) -> RedbLog {
 
 async fn start(world: &World, host: u32, log: RedbLog, voters: &[u64]) -> (Replicated<Map>, Map) {
     let (node, map) = (world.node(host).expect("it runs"), Map::default());
-    let settings = Settings::default().snapshot_every(4);
+    let settings = Settings::default().may_found(true).snapshot_every(4);
     let voters = voters.iter().copied().map(NodeId::new);
     let started = Replicated::start_with(&node, voters, log, map.clone(), settings).await;
     (started.expect("it starts"), map)
@@ -38,6 +39,13 @@ async fn start_slowly(world: &World, host: u32, voters: &[u64]) -> (Replicated<M
     let started = start(world, host, log, voters).await;
     assert!(world.now() - began > secs(3), "it has loaded quickly");
     started
+}
+
+/// Starts a group whose replicas may found it at every start.
+async fn always_founding(world: &World) -> Group {
+    let group = Group::start(world, 3, Settings::default().may_found(true)).await;
+    group.hosts().await;
+    group
 }
 
 async fn write_keys(handle: &Replicated<Map>, value: &str) {
@@ -75,7 +83,7 @@ fn an_emptied_replica_founds_no_group_with_one_that_is_loading() {
 #[ignore = "slow"]
 fn two_emptied_voters_found_no_group_while_the_third_is_late() {
     check(0..1, |world| async move {
-        let (group, _) = Group::formed(&world).await;
+        let group = always_founding(&world).await;
         group.on(0).write(put("a", "900")).await.expect("written");
         group.on(0).write(put("b", "saves the commit of the first")).await.expect("written");
         world.run_for(secs(1)).await;
@@ -145,7 +153,7 @@ fn a_log_with_only_the_first_entry_counts_as_empty() {
 #[ignore = "slow"]
 fn a_replica_that_meets_a_second_group_ends_and_keeps_its_file() {
     check(0..4, |world| async move {
-        let (group, _) = Group::formed(&world).await;
+        let group = always_founding(&world).await;
         group.on(0).write(put("a", "first")).await.expect("written");
         world.run_for(secs(1)).await;
         (0..3).for_each(|host| world.now_goes_wrong().kill(host));

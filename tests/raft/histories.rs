@@ -52,7 +52,7 @@ fn setups() -> Vec<Case<Setup>> {
 
     let starts = combine(&snapshots, &upgrades, |entries, upgraded| (entries, upgraded));
     combine(&starts, &endings, |(entries, upgraded), ends_with_mistake| Setup {
-        settings: Settings::default().snapshot_every(entries),
+        settings: Settings::default().may_found(true).snapshot_every(entries),
         upgraded,
         ends_with_mistake,
     })

@@ -26,6 +26,7 @@ mod machine;
 mod memory;
 mod new_fields;
 mod overload;
+mod permits;
 mod pressure;
 mod queues;
 mod recovery;

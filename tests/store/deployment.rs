@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -77,7 +76,8 @@ pub(crate) struct Deployment {
     idle: Arc<Mutex<BTreeSet<u32>>>,
     /// The addresses to which the service name resolves, by host.
     service: Arc<Mutex<BTreeMap<u32, SocketAddr>>>,
-    may_found: Arc<AtomicBool>,
+    /// The setting of the processes that start, or `None` for the default.
+    may_found: Arc<Mutex<Option<bool>>>,
     rosters: Arc<Mutex<Vec<Bytes>>>,
 }
 
@@ -114,7 +114,7 @@ impl Deployment {
         let Shape { hosts, configure, .. } = shape;
         world.spare_hosts((hosts - nodes) as usize);
         let ((disks, stores, service), idle) = (Default::default(), Arc::new(Mutex::new(idle)));
-        let may_found = Arc::new(AtomicBool::new(true));
+        let may_found = Arc::new(Mutex::new(Some(true)));
         let deployment = Self {
             world: world.clone(),
             disks,
@@ -143,7 +143,7 @@ impl Deployment {
             }
             let disks = disks.clone();
             let rosters = rosters.clone();
-            let may_found = may_found.load(Relaxed);
+            let may_found = *may_found.lock().expect("whole");
             let extension = move |node: &Node| {
                 let mut disk = open_disk(disks.of(node.id()), node);
                 // Callbacks into the node are slow, and the tests in `swarm` cover them.
@@ -152,7 +152,10 @@ impl Deployment {
                 let disk = Hooked { below: disk, hooks: Switched(disks.switch(node.id())) };
                 let extension =
                     StoreExtension::new(disk).replicas_at_least(1).read_cache_len(TINY_CACHE_LEN);
-                (shape.configure)(extension.may_found(may_found))
+                (shape.configure)(match may_found {
+                    Some(may_found) => extension.may_found(may_found),
+                    None => extension,
+                })
             };
             let own = node.clone();
             let stores = stores.clone();
@@ -176,7 +179,22 @@ impl Deployment {
 
     /// Gives `may_found(false)` to the processes that start from now on.
     pub(crate) fn forbid_founding(&self) {
-        self.may_found.store(false, Relaxed);
+        *self.may_found.lock().expect("whole") = Some(false);
+    }
+
+    /// Gives no `may_found` to the processes that start from now on, so that they await a permit.
+    pub(crate) fn found_by_default(&self) {
+        *self.may_found.lock().expect("whole") = None;
+    }
+
+    /// Takes the disk of a stopped host away, until it is [mounted](Self::mount) again.
+    pub(crate) fn unmount(&self, host: u32) {
+        self.move_disk(host, self.hosts + host);
+    }
+
+    /// Gives a stopped host its disk back, which hides the files that it has written meanwhile.
+    pub(crate) fn mount(&self, host: u32) {
+        self.move_disk(self.hosts + host, host);
     }
 
     /// Returns the marks `v1.roster` that were saved since the last call, in their order.

@@ -260,3 +260,24 @@ fn a_restarted_voter_that_is_cut_off_reads_its_file() {
         assert_eq!(keyspace.keys(.., 100).await.expect("it has a copy").items.len() as u64, KEYS);
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_new_replica_lists_its_keyspaces_only_when_it_has_them_all() {
+    check(0..1, |world| async move {
+        let disks = Disks::default();
+        let stores = filled(&world, &disks).await;
+        for name in 1..10 {
+            let keyspace = stores.get(0).expect("it runs").keyspace(&name.to_string());
+            keyspace.expect("a name").put(1, "x", All).await.expect("all are there");
+        }
+
+        world.now_goes_wrong().kill(2);
+        world.run_for(secs(1)).await;
+        disks.lose(id(2));
+        stores.start(2).await;
+
+        let names = stores.get(2).expect("it runs").keyspaces().await.expect("it has its copy");
+        assert_eq!(names.len(), 10, "{names:?}");
+    });
+}

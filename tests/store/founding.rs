@@ -160,7 +160,7 @@ fn in_memory() -> StoreExtension {
     StoreExtension::new(MemoryStorage::new())
 }
 
-fn remove_seeds(node: &Node) {
+pub(crate) fn remove_seeds(node: &Node) {
     for seed in node.seeds() {
         node.remove_seed(&seed);
     }
@@ -179,11 +179,12 @@ fn a_replica_that_has_seeds_and_may_found_needs_a_count() {
 }
 
 #[test]
-fn a_lone_node_needs_no_count() {
+fn a_lone_node_with_a_count_of_one_serves_at_once() {
     check(0..1, |world| async move {
         let nodes = world.cluster(1, nothing).await;
         remove_seeds(&nodes[0]);
-        let store = nodes[0].add_extension(in_memory()).await.expect("it has no seeds");
+        let extension = in_memory().replicas_at_least(1);
+        let store = nodes[0].add_extension(extension).await.expect("it has a count");
         let keyspace = store.keyspace("k").expect("a name");
 
         let began = world.now();
@@ -195,21 +196,14 @@ fn a_lone_node_needs_no_count() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_replica_without_a_count_warns_if_its_seeds_come_later() {
+fn beyond_loopback_a_replica_needs_a_count_even_if_its_seeds_come_later() {
     check(0..1, |world| async move {
-        let log = chinwag_tests::log::Log::warnings();
-        let nodes = world.cluster(2, nothing).await;
+        let nodes = world.cluster(1, nothing).await;
         remove_seeds(&nodes[0]);
-        let store = nodes[0].add_extension(in_memory()).await.expect("it has no seeds");
-        store.keyspace("k").expect("a name").put(1, "x", Quorum).await.expect("it is alone");
-        world.run_for(secs(2)).await;
-        let warnings = |id| log.of(id, "`replicas_at_least`").len();
-        assert_eq!(warnings(1), 0, "it is the only voter");
 
-        nodes[0].add_seed(nodes[1].advertised_addr().to_string()).expect("it runs");
-        nodes[1].add_extension(in_memory().replicas_at_least(2)).await.expect("it has a count");
-        world.run_for(secs(10)).await;
-        assert_eq!([1, 2].map(warnings), [1, 0]);
+        for extension in [in_memory(), in_memory().may_found(true)] {
+            let error = nodes[0].add_extension(extension).await.expect_err("it has no count");
+            assert!(error.to_string().contains("`.replicas_at_least(1)`"), "{error}");
+        }
     });
 }

@@ -39,7 +39,7 @@ fn an_emptied_replica_copies_more_keyspaces_than_users_may_create() {
 
         // A keyspace that was purged is created anew, so the limit binds it too.
         keyspace("apples").delete_many([1, 2], All).await.expect("the keyspace exists");
-        let is_purged = || deployment.store(2).keyspaces().len() == KEYSPACES_MAX;
+        let is_purged = || deployment.store(2).digests().len() == KEYSPACES_MAX;
         deployment.until(secs(30), "the tombstones are purged", is_purged).await;
         for name in ["apples", "plums"] {
             let refused = keyspace(name).put(1, "x", Local).await;
@@ -65,6 +65,7 @@ fn a_backup_with_more_keyspaces_is_imported_whole() {
         deployment.ready(0..3).await;
 
         deployment.store(0).import(&backup[..], Quorum).await.expect("all run");
-        assert_eq!(deployment.store(0).keyspaces().len(), KEYSPACES_MAX + 1);
+        let names = deployment.store(0).keyspaces().await.expect("it is ready");
+        assert_eq!(names.len(), KEYSPACES_MAX + 1);
     });
 }

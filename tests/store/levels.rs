@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use chinwag::extension::NodeExt;
 use chinwag::{Consistency, Node};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{IsKept, MemoryStorage, StoreExtension, WriteError};
@@ -379,7 +380,7 @@ fn who_has_never_spoken_counts_no_more_when_it_has_died() {
             }
             see(2).await;
             let silent = world.node(3).expect("it runs");
-            silent.set_metadata_entry("store", "2").expect("there is room");
+            silent.set_store_entry("2").expect("there is room");
             drop(silent);
             see(3).await;
             world.run_for(secs(3)).await;

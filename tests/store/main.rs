@@ -30,6 +30,7 @@ mod operator;
 mod oracle;
 mod own_storage;
 mod paging;
+mod permits;
 mod pressure;
 mod purging;
 mod queues;

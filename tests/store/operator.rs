@@ -21,6 +21,7 @@
 //! | a replica waits without need | beside a sick voter it gets ready, unless that is unsafe |
 //! | a replica hides its reason | a replica that must wait for a sick voter names it |
 //! | a healthy majority fails | it serves beside sick voters, and no waiting replica prevents that |
+//! | an empty store is ready | replicas that all lack their volumes wait, and take no write |
 //! | a jam | after the faults, every replica is ready, reads and writes, with no further `forget` |
 //!
 //! The operator does every task of `docs/store-operations.md`, and keeps to the guide's limits:
@@ -104,6 +105,8 @@ enum Size {
     Wan,
     /// The operator cuts off a new replica that takes writes, whenever it can.
     NewWriters,
+    /// The replicas have no `may_found`. In every second episode, all start without their volumes.
+    Unmounted,
     /// The first episode is one step beside sick voters, which stay so until it is judged. In some
     /// runs, any change follows, with a passing sickness among its faults.
     Sick,
@@ -178,13 +181,14 @@ impl Operator {
     }
 
     /// Makes one change during up to four faults, and checks the oracles afterwards.
-    async fn episode(&self) -> Change {
+    async fn episode(&self, number: usize) -> Change {
         let changes = self.changes();
         let preferred: &[Change] = match self.size {
             Size::TwoSites => &[Change::StopSite],
             Size::Wan => &[Change::RepeatedDeaths, Change::ReplaceHost, Change::RestartAll],
             Size::NewWriters => &[Change::InterruptedJoin],
-            Size::Usual | Size::Small | Size::Sick => &[],
+            Size::Unmounted if number % 2 == 1 => &[Change::StartWithoutVolumes],
+            Size::Usual | Size::Small | Size::Sick | Size::Unmounted => &[],
         };
         let preferred = preferred.iter().copied().find(|it| changes.contains(it));
         let change = preferred.unwrap_or_else(|| self.draw(&changes));
@@ -371,7 +375,7 @@ async fn run(world: &World, setup: Setup, met: &Mutex<Met>) {
         replicas: RefCell::new((0..first).collect()),
         unused: Cell::new(first),
         history: RefCell::default(),
-        may_found: size != Size::Sick && world.choose(3) > 0,
+        may_found: !matches!(size, Size::Sick | Size::Unmounted) && world.choose(3) > 0,
         may_split: Cell::new(false),
         excuses: RefCell::default(),
         probes: Cell::new(0),
@@ -382,6 +386,9 @@ async fn run(world: &World, setup: Setup, met: &Mutex<Met>) {
         // A lone replica founds its store with the first write.
         operator.uses_quorum(0).await.expect("all are ready");
         operator.deployment.forbid_founding();
+    }
+    if size == Size::Unmounted {
+        operator.deployment.found_by_default();
     }
     operator.site_users.note_order(&operator.replicas.borrow());
     let users = async {
@@ -407,8 +414,8 @@ async fn run(world: &World, setup: Setup, met: &Mutex<Met>) {
             count = operator.draw(&[0, 0, 0, 1]);
         }
         met.lock().expect("whole").episodes += count;
-        for _ in 0..count {
-            let change = operator.episode().await;
+        for number in 0..count {
+            let change = operator.episode(number).await;
             met.lock().expect("whole").changes.insert(change);
         }
     };
@@ -481,6 +488,18 @@ fn a_small_store_loses_nothing_and_new_replicas_are_complete_when_ready() {
     let met = met.lock().expect("whole");
     println!("{met:?}");
     assert!(met.judged > 0 && (met.episodes < 30 || met.merges > 0), "{met:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_start_without_volumes_loses_nothing() {
+    let cases = setups(Size::Unmounted);
+    let met = &Mutex::default();
+    check_cases(seeds!(quick: 1, whole: 2), &cases, |world, setup| async move {
+        run(&world, setup, met).await;
+    });
+    let met = met.lock().expect("whole");
+    assert!(met.judged > 0 && met.changes.contains(&Change::StartWithoutVolumes), "{met:?}");
 }
 
 #[test]

@@ -2,16 +2,17 @@
 //! their nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::rng::Rng;
 use chinwag::{Bytes, Consistency, Node, NodeId};
 use chinwag_sim::{Finding, World, check, millis, secs};
-use chinwag_store::{Document, Keyspace, Storage, StoreExtension};
+use chinwag_store::{Document, Keyspace, MemoryStorage, Storage, StoreExtension};
 use chinwag_tests::cases::{case, check_cases};
 use chinwag_tests::failing::{DiskFault, Failing, failing};
 use chinwag_tests::seeds;
+use futures_lite::future::zip;
 
 use super::cluster::{Disk, Disks, Stores, alike_within, open_disk, quick};
 use super::oracle::{Past, UserLog};
@@ -119,13 +120,23 @@ pub(crate) struct Scene<S> {
     pub(crate) forgets: bool,
     /// Whether a drawn host also has a writer that abandons writes.
     pub(crate) rewrites: bool,
+    /// Whether all hosts run without their volumes for a while.
+    pub(crate) unmounts: bool,
 }
 
 impl<S> Scene<S> {
     /// Returns a scene in which no disk is lost and no replica is forgotten.
     pub(crate) fn new(trouble: fn(&World), open: fn(Disk) -> S) -> Self {
         let looked_at = |_: &Document| true;
-        Self { trouble, open, loses_disks: false, looked_at, forgets: false, rewrites: true }
+        Self {
+            trouble,
+            open,
+            loses_disks: false,
+            looked_at,
+            forgets: false,
+            rewrites: true,
+            unmounts: false,
+        }
     }
 }
 
@@ -151,6 +162,17 @@ fn restarts(world: &World) {
     }
 }
 
+/// Restarts all hosts without their volumes, and some seconds later with them.
+async fn start_without_volumes(world: &World, are_unmounted: &AtomicBool) {
+    for unmounts in [true, false] {
+        world.run_for(secs(6 + u64::from(world.choose(8)))).await;
+        are_unmounted.store(unmounts, Ordering::Relaxed);
+        for host in 0..u32::try_from(HOSTS).expect("few") {
+            world.now_goes_wrong().lasting(secs(1)).crash(host);
+        }
+    }
+}
+
 fn forgetful(extension: StoreExtension) -> StoreExtension {
     quick(extension).forget_after(secs(15))
 }
@@ -160,12 +182,17 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     world: &World,
     scene: Scene<S>,
 ) -> Met {
-    let Scene { trouble, open, loses_disks, looked_at, forgets, rewrites } = scene;
+    let Scene { trouble, open, loses_disks, looked_at, forgets, rewrites, unmounts } = scene;
     let (disks, losers) = (Disks::default(), Arc::new(Mutex::new(BTreeSet::new())));
     let starts = Mutex::new(BTreeMap::new());
     let called_back = Arc::new(AtomicU64::new(0));
     let (opened, lost, calls) = (disks.clone(), losers.clone(), called_back.clone());
+    let are_unmounted = Arc::new(AtomicBool::new(false));
+    let lacks_volume = are_unmounted.clone();
     let boot = move |node: &Node| {
+        if lacks_volume.load(Ordering::Relaxed) {
+            return open(open_disk(MemoryStorage::new(), node));
+        }
         let mut starts = starts.lock().expect("whole");
         let count = starts.entry(node.id()).or_insert(0);
         *count += 1;
@@ -188,7 +215,12 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
         let runtime = world.node(host).expect("no fault has begun").runtime();
         rewritten.spawn(&runtime, &stores.at(host as usize).expect("it runs"), millis(200));
     }
-    users_write(world, &stores, &user_log).await;
+    let writing = users_write(world, &stores, &user_log);
+    if unmounts {
+        zip(writing, start_without_volumes(world, &are_unmounted)).await;
+    } else {
+        writing.await;
+    }
     rewritten.stop();
     world.calm().converges_within(secs(200)).await;
     // Pending operations finish, and nodes notice the connections that the faults have broken.
@@ -296,6 +328,16 @@ fn nothing_acknowledged_is_lost_when_the_power_fails() {
         let scene = Scene::new(power_failure, |disk| disk);
         let met = users_write_and_things_go_wrong(&world, scene).await;
         assert!(met.writes[0] > 500, "{met:?}");
+    });
+}
+
+/// PROTOCOL.md §6.8.7.
+#[test]
+#[ignore = "slow"]
+fn nothing_acknowledged_is_lost_when_all_start_without_volumes() {
+    check(seeds!(quick: 1, whole: 3), |world| async move {
+        let scene = Scene { unmounts: true, ..Scene::new(swarm, |disk| disk) };
+        users_write_and_things_go_wrong(&world, scene).await;
     });
 }
 

@@ -2,6 +2,9 @@
 //! (PROTOCOL.md §6.1.1, §6.3.8, §6.4.3).
 
 use chinwag::Consistency::All;
+use chinwag::cluster::Metadata;
+use chinwag::error::MetadataError;
+use chinwag::extension::NodeExt;
 use chinwag::{Node, NodeId};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
@@ -33,7 +36,8 @@ fn a_label_named_store_marks_no_replica() {
     check(0..1, |world| async move {
         let nodes = bare(&world, 5).await;
         for (node, label) in nodes[2..].iter().zip(["berlin", "", "ö"]) {
-            node.set_metadata_entry("store", label).expect("it fits");
+            // A node of release 0.2.0 can have such a label.
+            node.set_store_entry(label).expect("it fits");
         }
         world.run_for(secs(2)).await;
 
@@ -41,6 +45,32 @@ fn a_label_named_store_marks_no_replica() {
         assert_eq!(stores[0].replicas(), [id(1)]);
         let keyspace = stores[0].keyspace("k").expect("a name");
         keyspace.put(1, "x", All).await.expect("both replicas are there");
+    });
+}
+
+#[test]
+fn a_programs_metadata_entry_named_store_is_refused() {
+    check(0..1, |world| async move {
+        let nodes = bare(&world, 3).await;
+        let node = &nodes[2];
+        for value in ["1", "berlin"] {
+            let whole = Metadata::new().with("store", value).expect("it fits");
+            let results = [
+                node.set_metadata_entry("store", value),
+                node.pin_metadata_entry("store", value),
+                node.set_metadata(whole),
+            ];
+            assert_eq!(results, [Err(MetadataError::ReservedKey); 3]);
+        }
+
+        let builder = Node::builder(9, "127.0.0.1:0".parse().expect("an address"));
+        let started = builder.metadata_entry("store", "1").start_on(world.runtime(2)).await;
+        let error = started.expect_err("the key is reserved");
+        assert!(error.to_string().contains("the metadata key `store`"), "{error}");
+
+        add_replicas(&nodes[..2], in_memory).await;
+        let own = nodes[0].members().local().metadata.with("role", "db").expect("it fits");
+        nodes[0].set_metadata(own).expect("a replica can pass back its own entry");
     });
 }
 

@@ -403,12 +403,13 @@ pub mod extension {
     pub use crate::call::stream_call::StreamCallExt;
     pub use crate::health::condition::ConditionExt;
     pub use crate::health::outage::Grace;
-    pub use crate::health::part::{Backup, Command, Part, PartStatus, Parts};
+    pub use crate::health::part::{Backup, Command, Existence, Part, PartStatus, Parts};
     pub use crate::life::guards::WorkGuardExt;
     #[cfg(feature = "cbor")]
     pub use crate::message::codec::cbor::{CborEncoding, ignored::IgnoredFields};
     pub use crate::message::member_fault::blame_part;
     pub use crate::node::extension::{NodeExt, received_bytes};
+    pub use crate::node::permit::{Permission, Permit};
     pub use crate::node::simulated::check_real_files_allowed;
     pub use crate::serve::service::include_methods;
 }

@@ -1,7 +1,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
 use chinwag_leases::{Lease, Leases, Slots};
-use chinwag_openraft::{RedbLog, Replicated, Settings, StateMachine};
+use chinwag_openraft::{RedbLog, Replicated, StateMachine};
 use chinwag_store::{Keyspace, RedbStorage, StoreExtension};
 use chinwag_tokio::{Consistency, Node, NodeRuntime, Secret, Status, service, stop_signal_or_exit};
 use tracing_subscriber::{filter::Targets, prelude::*};
@@ -17,9 +17,6 @@ struct Args {
     seeds: String,
     secret: PathBuf,
     data: PathBuf,
-    /// Never creates an empty shop. Give it to every node after the first deployment.
-    #[arg(long)]
-    join: bool,
 }
 
 async fn serve(args: Args) -> Result<(), Error> {
@@ -31,11 +28,10 @@ async fn serve(args: Args) -> Result<(), Error> {
         node.add_extension(chinwag_admin::Admin::default()).await?;
 
         let log = RedbLog::open(args.data.join("orders")).await?;
-        let raft = Settings::default().may_found(!args.join);
-        let orders = Replicated::start_with(&node, VOTERS, log, Orders::default(), raft).await?;
+        let orders = Replicated::start(&node, VOTERS, log, Orders::default()).await?;
 
         let file = RedbStorage::open(args.data.join("prices")).await?;
-        let store = StoreExtension::new(file).replicas_at_least(3).may_found(!args.join);
+        let store = StoreExtension::new(file).replicas_at_least(3);
         let prices = node.add_extension(store).await?.keyspace("prices")?;
 
         let leases = node.add_extension(Leases::voters(VOTERS)).await?;

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use chinwag::{Code, Consistency, Node, NodeRuntime, Status, service};
 use chinwag_leases::{Lease, Leases, Slots};
-use chinwag_openraft::{RedbLog, Replicated, Settings};
+use chinwag_openraft::{RedbLog, Replicated};
 use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
 use chinwag_store::{Keyspace, Storage, Store, StoreExtension};
 use futures_lite::future::{Boxed, or};
 
 use crate::cache::LimitCache;
 use crate::jobs::{Command, Jobs};
-pub use crate::start::{Mode, NodeSettings, recover, start_node};
+pub use crate::start::{NodeSettings, recover, start_node};
 
 /// Any error of the start.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -93,26 +93,23 @@ impl Queue {
     ///
     /// # Errors
     /// An extension does not start, or the node leaves before it is ready.
-    pub fn set_up(node: &Node, log: RedbLog, disk: impl Storage, mode: Mode) -> Starting {
-        Self::set_up_boxed(node.clone(), log, StoreExtension::new(disk), mode)
+    pub fn set_up(node: &Node, log: RedbLog, disk: impl Storage) -> Starting {
+        Self::set_up_boxed(node.clone(), log, StoreExtension::new(disk))
     }
 
-    fn set_up_boxed(node: Node, log: RedbLog, store: StoreExtension, mode: Mode) -> Starting {
-        Box::pin(async move { Self::assemble(&node, log, store, mode).await?.offer(&node).await })
+    fn set_up_boxed(node: Node, log: RedbLog, store: StoreExtension) -> Starting {
+        Box::pin(async move { Self::assemble(&node, log, store).await?.offer(&node).await })
     }
 
     async fn assemble(
         node: &Node,
         log: RedbLog,
         store: StoreExtension,
-        mode: Mode,
     ) -> Result<Arc<Self>, Error> {
-        let raft = Settings::default().may_found(mode == Mode::Found);
-        let store = store.replicas_at_least(3).may_found(mode != Mode::Join);
-        let store = node.add_extension(store).await?;
+        let store = node.add_extension(store.replicas_at_least(3)).await?;
         let leases = node.add_extension(Leases::voters(VOTERS)).await?;
         let queue = Arc::new(Self {
-            jobs: Replicated::start_with(node, VOTERS, log, Jobs::default(), raft).await?,
+            jobs: Replicated::start(node, VOTERS, log, Jobs::default()).await?,
             slots: leases.spread("jobs", SLOT_COUNT)?.needs([RAFT])?,
             registry: node.add_extension(RegistryExtension::new()).await?,
             topics: node.add_extension(TopicsExtension::new()).await?,

@@ -10,8 +10,7 @@ use chinwag_openraft::RedbLog;
 use chinwag_store::RedbStorage;
 use chinwag_tokio::{Secret, stop_signal_or_exit};
 use clap::Parser;
-use clap::builder::BoolishValueParser;
-use queue::{Error, Mode, NodeSettings, Queue};
+use queue::{Error, NodeSettings, Queue};
 use tracing_subscriber::filter::{ParseError, Targets};
 
 use crate::logs::{Logs, print_before_exit};
@@ -41,9 +40,6 @@ struct Settings {
     http: SocketAddr,
     #[arg(long, env = "QUEUE_LOG", default_value = LOG_DEFAULT, value_parser = filter)]
     log: Targets,
-    /// Never creates an empty queue. Give it to every node after the first deployment.
-    #[arg(long, env = "QUEUE_JOIN", value_parser = BoolishValueParser::new())]
-    join: bool,
     /// Starts as the only voter, with the jobs of a backup or of a stopped node's file `jobs`. Stop
     /// all nodes first, and give it to one node, once.
     #[arg(long, value_name = "FILE")]
@@ -75,7 +71,7 @@ fn main() -> ExitCode {
 
 #[tokio::main]
 async fn run(settings: Settings, logs: &Logs) -> Result<(), Error> {
-    let Settings { id, listen, seeds, secret_file, data, http, join, recover, .. } = settings;
+    let Settings { id, listen, seeds, secret_file, data, http, recover, .. } = settings;
     let stop = stop_signal_or_exit()?;
     let secret = Secret::from_file(secret_file)?;
     let node = queue::start_node(NodeSettings { id, listen, seeds, secret }).await?;
@@ -88,16 +84,11 @@ async fn run(settings: Settings, logs: &Logs) -> Result<(), Error> {
             .await
             .map_err(|error| format!("cannot open {}: {error}", limits.display()))?;
         let jobs = data.join("jobs");
-        let mode = match recover {
-            Some(from) => {
-                let recovered = queue::recover(&from, &jobs, id).await;
-                recovered.map_err(|error| format!("cannot recover {}: {error}", from.display()))?;
-                Mode::Recover
-            }
-            None if join => Mode::Join,
-            None => Mode::Found,
-        };
-        Queue::set_up(&node, RedbLog::open(jobs).await?, disk, mode).await
+        if let Some(from) = recover {
+            let recovered = queue::recover(&from, &jobs, id).await;
+            recovered.map_err(|error| format!("cannot recover {}: {error}", from.display()))?;
+        }
+        Queue::set_up(&node, RedbLog::open(jobs).await?, disk).await
     };
     Ok(node.run(set_up, stop).await?)
 }

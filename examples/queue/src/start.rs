@@ -22,17 +22,6 @@ pub struct NodeSettings {
     pub secret: Secret,
 }
 
-/// Whether a node without data may create an empty Raft group and an empty store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
-    /// It may create both, as the first deployment must.
-    Found,
-    /// It creates neither, and waits for the nodes that have the data.
-    Join,
-    /// Its jobs come from [`recover`]. It may create the store, which a backup of jobs lacks.
-    Recover,
-}
-
 /// Starts the node, which joins in the background.
 ///
 /// # Errors
@@ -60,8 +49,8 @@ pub async fn recover(from: &Path, to: &Path, id: u64) -> Result<(), Error> {
         end.term,
         end.index,
         end.was_catching_up,
-        "the jobs are recovered, and only this node has them; start the others with `--join`, and \
-         run `chinwag raft voters queue.jobs --set 1,2,3`"
+        "the jobs are recovered, and only this node has them; start the others, and run \
+         `chinwag raft voters queue.jobs --set 1,2,3`"
     );
     Ok(())
 }

@@ -32,10 +32,11 @@ pub(crate) struct Serve {
     /// Does not take a refused connection for a death, so that Raft's timeouts come first.
     #[arg(long)]
     no_refusals: bool,
-    /// Never founds a group. Give it to every node once the groups exist.
+    /// Never founds a group, as on a node that is added to existing ones.
     #[arg(long)]
     join: bool,
     /// Allows an address beyond loopback. Anybody who can reach it can read and write all keys.
+    /// New groups then wait for `chinwag init`.
     #[arg(long)]
     insecure: bool,
 }
@@ -67,7 +68,10 @@ impl Serve {
         node.add_extension(Admin::Open).await?;
 
         let logs = join_all(files.values().cloned().map(open)).await;
-        let settings = Settings::default().may_found(!self.join);
+        let mut settings = Settings::default();
+        if self.join {
+            settings = settings.may_found(false);
+        }
         let started = join_all(files.keys().zip(logs).map(async |(shard, log)| {
             let settings = shard.map_or(settings, |shard| settings.shard(shard));
             Result::Ok(Replicated::start_with(node, VOTERS, log?, Kv::default(), settings).await?)

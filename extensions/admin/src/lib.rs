@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod answers;
+mod founding;
 mod history;
 mod links;
 mod messages;
@@ -27,11 +28,13 @@ pub use service::Administration;
 ///
 /// The questions are [`GetStatus`](wire::GetStatus), [`CheckLinks`](wire::CheckLinks),
 /// [`Describe`], [`ListEvents`](wire::ListEvents), [`ListGone`](wire::ListGone),
-/// [`Count`](wire::Count) and [`ListKeys`](wire::ListKeys). The other messages are commands.
+/// [`Count`](wire::Count), [`GetFounding`](wire::GetFounding) and [`ListKeys`](wire::ListKeys). The
+/// other messages are commands.
 pub mod wire {
     pub use crate::answers::{
         ConnectionCounts, Counts, Description, GoneMember, Keys, MethodCounts, SeenEvent,
     };
+    pub use crate::founding::{FoundingStatus, GetFounding, PermitFounding};
     pub use crate::links::CheckLinks;
     pub use crate::messages::{
         Count, Describe, Evict, ForgetReplica, InstallKey, Leave, ListEvents, ListGone, ListKeys,

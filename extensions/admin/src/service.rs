@@ -10,6 +10,7 @@ use chinwag::{Code, Context, Node, Secret, Service, Status, View};
 
 use crate::Admin;
 use crate::answers::{Counts, Description, GoneMember, Keys, SeenEvent};
+use crate::founding::{GetFounding, PermitFounding};
 use crate::history::History;
 use crate::links::{self, CheckLinks};
 use crate::messages::{
@@ -32,7 +33,7 @@ impl Administration {
         Self { node, admin, history }
     }
 
-    fn node(&self) -> Result<Node, Status> {
+    pub(crate) fn node(&self) -> Result<Node, Status> {
         self.node.upgrade().ok_or_else(|| Status::new(Code::Unavailable, "the node has ended"))
     }
 
@@ -70,6 +71,7 @@ impl Service for Administration {
         methods.add::<ListKeys>().add::<InstallKey>().add::<UseKey>().add::<RemoveKey>();
         methods.add::<GetStatus>().add::<SetVoters>().add_stream::<TakeBackup>();
         methods.add::<CheckLinks>();
+        methods.add::<GetFounding>().add::<PermitFounding>();
     }
 }
 

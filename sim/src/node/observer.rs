@@ -97,6 +97,18 @@ impl Observer for CurrentWorld {
             world.state().log_failed_call(host, phrase);
         }
     }
+
+    fn was_founded(&self, cluster: &str, part: &str) -> Option<bool> {
+        let (world, _) = current()?;
+        let key = (cluster.to_owned(), part.to_owned());
+        Some(world.state().founded_parts.contains(&key))
+    }
+
+    fn report_founding(&self, cluster: &str, part: &str) {
+        if let Some((world, _)) = current() {
+            world.state().founded_parts.insert((cluster.to_owned(), part.to_owned()));
+        }
+    }
 }
 
 fn current() -> Option<(Arc<Inner>, Option<HostId>)> {

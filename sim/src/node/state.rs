@@ -1,6 +1,7 @@
 //! [`State`]: all parts of a node-level simulation. It is one value behind one lock, and passes
 //! each event to the part that it concerns.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -44,6 +45,8 @@ pub(crate) struct State {
     pub(crate) points: Points,
     pub(crate) programs: Programs,
     pub(crate) diagnostics: Diagnostics,
+    /// The stores and Raft groups that have been founded: the cluster's name, and the part's.
+    pub(super) founded_parts: BTreeSet<(String, String)>,
 }
 
 /// The programs that start their own nodes.
@@ -83,6 +86,7 @@ impl State {
             points: Points::default(),
             programs: Programs::default(),
             diagnostics: Diagnostics::default(),
+            founded_parts: BTreeSet::new(),
         }
     }
 

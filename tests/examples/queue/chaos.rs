@@ -8,7 +8,7 @@ use chinwag_tests::wait::{holds_by, until};
 use chinwag_tokio::{Node, stop_signal};
 use futures_lite::future::or;
 use futures_util::future::{FutureExt, join_all};
-use queue::{Error, Mode, NodeSettings, Queue, QueueClient};
+use queue::{Error, NodeSettings, Queue, QueueClient};
 
 /// Does on a simulated host what `main` does on a real one.
 async fn program(process: Process<Node>) -> Result<(), Error> {
@@ -22,7 +22,7 @@ async fn program(process: Process<Node>) -> Result<(), Error> {
     let set_up = async {
         let disk = RedbStorage::open_simulated(&process.disk(), "limits")?;
         let log = RedbLog::open_simulated(&process.disk(), "jobs")?;
-        Queue::set_up(&node, log, disk, Mode::Found).await?;
+        Queue::set_up(&node, log, disk).await?;
         process.ready(node.clone());
         Ok(())
     };

@@ -1,14 +1,16 @@
 //! Runs the command lines of `deploy/queue`, restarts them, and looks for the data.
 //!
-//! A folder stands for each node's root, and loopback addresses for its network. A restart keeps
-//! only the path that the recipe puts on a disk.
+//! A folder stands for each node's root. The nodes listen on all interfaces, as in the recipes, and
+//! talk over loopback. A restart keeps only the path that the recipe puts on a disk.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use chinwag_admin::Administration;
+use chinwag_admin::wire::PermitFounding;
 use chinwag_tests::keys;
 use chinwag_tokio::Guest;
 use futures_util::future::join_all;
@@ -38,7 +40,7 @@ impl Recipe {
         fs::create_dir_all(secret.parent().expect("a folder")).expect("created");
         keys::secret(1).write_new(secret).expect("written");
         let translate = |value: &String| match value.as_str() {
-            "0.0.0.0:7001" => addrs[index].to_string(),
+            "0.0.0.0:7001" => format!("0.0.0.0:{}", addrs[index].port()),
             "0.0.0.0:8001" => addrs[index + 3].to_string(),
             seeds if seeds.ends_with(":7001") => format!("{},{}", addrs[0], addrs[1]),
             path if path.starts_with('/') => below(root, path).display().to_string(),
@@ -55,7 +57,14 @@ impl Recipe {
 /// Starts three nodes with new roots and the `disks`, runs `work`, and stops them.
 async fn deploy(recipes: &[Recipe; 3], disks: &Path, work: impl AsyncFnOnce(Guest)) {
     let roots = tempfile::tempdir().expect("a folder");
-    let addrs = free_addresses();
+    let is_first = !disks.join("0").exists();
+
+    let mut addrs = free_addresses();
+    let free = [(); 3].map(|()| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a port"));
+    for (addr, listener) in addrs.iter_mut().zip(free) {
+        *addr = (Ipv4Addr::LOCALHOST, listener.local_addr().expect("bound").port()).into();
+    }
+
     let mut processes = [0, 1, 2].map(|index| {
         let root = roots.path().join(index.to_string());
         let disk = disks.join(index.to_string());
@@ -65,13 +74,34 @@ async fn deploy(recipes: &[Recipe; 3], disks: &Path, work: impl AsyncFnOnce(Gues
         std::os::unix::fs::symlink(disk, mount).expect("linked");
         Process::spawn(recipes[index].command(&root, index, &addrs), addrs[index + 3])
     });
+    if is_first {
+        init(&processes, &addrs).await;
+    }
+
     join_all(processes.iter().map(Process::ready)).await;
-    let guest = Guest::builder_at([addrs[0]]).cluster("queue").secret(keys::secret(1));
-    work(guest.connect().await.expect("it connects")).await;
+    work(connect(addrs[0]).await).await;
     join_all(processes.iter_mut().map(Process::stop)).await;
 }
 
-async fn assert_keeps_data(mut recipes: [Recipe; 3]) {
+async fn connect(addr: SocketAddr) -> Guest {
+    let guest = Guest::builder_at([addr]).cluster("queue").secret(keys::secret(1));
+    guest.connect().await.expect("it connects")
+}
+
+/// Waits until the store and Raft of each node ask for `chinwag init`, and sends its command.
+async fn init(processes: &[Process], addrs: &[SocketAddr]) {
+    for ((id, process), addr) in (1..).zip(processes).zip(addrs) {
+        let asks = |text: String| text.matches("`chinwag init`").count() == 2;
+        let has_asked = until(async || process.get("/ready").is_ok_and(asks)).await;
+        assert!(has_asked, "{:?}", process.get("/ready"));
+
+        let guest = connect(*addr).await;
+        let admin = guest.client::<Administration>(id);
+        admin.call(&PermitFounding { except: Vec::new() }).await.expect("it takes commands");
+    }
+}
+
+async fn assert_keeps_data(recipes: [Recipe; 3]) {
     let disks = tempfile::tempdir().expect("a folder");
     let write = async |guest: Guest| {
         let queue = QueueClient(guest.balanced());
@@ -79,10 +109,6 @@ async fn assert_keeps_data(mut recipes: [Recipe; 3]) {
         assert!(until(async || queue.set_limit("barred".into(), 0).await.is_ok()).await);
     };
     deploy(&recipes, disks.path(), write).await;
-    for recipe in &mut recipes {
-        let before = recipe.variables.insert("QUEUE_JOIN".into(), "true".into());
-        assert_eq!(before.as_deref(), Some("false"));
-    }
     let read = async |guest: Guest| {
         let queue = QueueClient(guest.balanced());
         let has_job = async || queue.done().await.is_ok_and(|ids| ids.iter().any(|id| *id == 7));

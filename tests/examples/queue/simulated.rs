@@ -15,7 +15,7 @@ use chinwag_tests::programs::programs;
 use chinwag_tests::{keys, seeds};
 use futures_lite::future::or;
 use futures_util::future::{FutureExt, join, join_all};
-use queue::{Error, Mode, NodeSettings, Queue, QueueClient};
+use queue::{Error, NodeSettings, Queue, QueueClient};
 
 /// The id on each host. The first three vote.
 const IDS: [u64; 4] = [3, 1, 2, 900];
@@ -31,7 +31,7 @@ async fn program(world: World, host: u32) -> Result<Node, Error> {
         secret: keys::secret(1),
     };
     let node = queue::start_node(settings).await?;
-    Queue::set_up(&node, log, disk, Mode::Found).await?;
+    Queue::set_up(&node, log, disk).await?;
     Ok(node.into())
 }
 
@@ -91,8 +91,7 @@ struct Hosted(Arc<Queue>, NodeRuntime);
 
 impl App for Hosted {
     async fn start(node: &Node) -> Result<(Self, Parts), Error> {
-        let queue =
-            Queue::set_up(node, RedbLog::in_memory(), MemoryStorage::new(), Mode::Found).await?;
+        let queue = Queue::set_up(node, RedbLog::in_memory(), MemoryStorage::new()).await?;
         let Queue { store, leases, registry, topics, .. } = &*queue;
         let parts =
             Parts::on(node, store.clone(), leases.clone(), registry.clone(), topics.clone())?;
@@ -145,9 +144,7 @@ fn a_worker_with_a_broken_link_becomes_ready_and_bypasses_its_cache() {
         world.spare_hosts(1);
         // `cluster_of_with` puts hosts 3 and 4 into different data centres. If they shared one, the
         // cut link would keep host 4 from joining the store.
-        let boot = |node: Node| {
-            Queue::set_up(&node, RedbLog::in_memory(), MemoryStorage::new(), Mode::Found)
-        };
+        let boot = |node: Node| Queue::set_up(&node, RedbLog::in_memory(), MemoryStorage::new());
         let (nodes, _) = world.cluster_of_with(4, Config::lan(), life::encrypt, boot).await;
         world.now_goes_wrong().partition([3], [4]);
         let worker = world.start(4).await;

@@ -9,7 +9,7 @@ use chinwag_sim::{check, millis, secs};
 use chinwag_store::MemoryStorage;
 use chinwag_tests::hooked::{Call, Hooked, Hooks};
 use futures_util::future::join;
-use queue::{Mode, Queue};
+use queue::Queue;
 
 use crate::cache::LimitCache;
 
@@ -22,7 +22,7 @@ fn a_slow_read_delays_no_other_tenant() {
         let boot = move |node: Node| {
             let hooks = SlowReads { runtime: node.runtime(), is_slow: shared.clone() };
             let storage = Hooked { below: MemoryStorage::new(), hooks };
-            Queue::set_up(&node, RedbLog::in_memory(), storage, Mode::Found)
+            Queue::set_up(&node, RedbLog::in_memory(), storage)
         };
         let (_nodes, queues) = world.cluster_of(3, boot).await;
         let queue = queues.get(0).expect("it runs");

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chinwag_hosts::{Bottleneck, Hosts, Line, addr};
-use chinwag_openraft::{RedbLog, Replicated};
+use chinwag_openraft::{RedbLog, Replicated, Settings};
 use chinwag_sim::{millis, secs};
 use chinwag_tokio::Node;
 use futures_lite::future::or;
@@ -43,7 +43,9 @@ impl Replica {
             let builder = builder.cluster("links").seeds([format!("{}:7000", addr(1))]);
             let node = builder.insecure().start().await.expect("it starts");
             node.add_service(Sink).expect("it is new");
-            let handle = Replicated::start(&node, VOTERS, RedbLog::in_memory(), Map::default());
+            let settings = Settings::default().may_found(true);
+            let log = RedbLog::in_memory();
+            let handle = Replicated::start_with(&node, VOTERS, log, Map::default(), settings);
             let handle = handle.await.expect("it starts").timeout(secs(60));
 
             let (stop, stopped) = oneshot::channel();

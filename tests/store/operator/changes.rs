@@ -26,6 +26,8 @@ pub(super) enum Change {
     /// Replicas are stopped and forgotten, one after the other.
     Forget,
     RestartAll,
+    /// All replicas start without their volumes, and later with them.
+    StartWithoutVolumes,
     EmptyDisk,
     /// A host dies, and a new one is added to its site.
     ReplaceHost,
@@ -44,6 +46,7 @@ pub(super) enum Change {
 }
 
 impl Change {
+    /// The number of kinds in a run of `Size::Usual`.
     pub(super) const KINDS: usize = 15;
 
     /// Returns whether the change starts replicas that have no data.
@@ -61,6 +64,7 @@ impl Operator {
         let sites: BTreeSet<_> = self.replicas.borrow().iter().copied().map(self.site).collect();
         let changes = [
             (Change::RestartAll, true),
+            (Change::StartWithoutVolumes, self.size == Size::Unmounted),
             (Change::EmptyDisk, count >= 2),
             (Change::LongAbsence, count >= 3 && unused > 0),
             (Change::ReplaceHost, count >= 3 && unused >= 5),
@@ -113,6 +117,7 @@ impl Operator {
             }
             Change::Forget => self.shrink(self.draw(&[1, 2, REPLICAS_MAX]).min(spare), end).await,
             Change::RestartAll => self.restart_all(end).await,
+            Change::StartWithoutVolumes => self.start_without_volumes().await,
             Change::EmptyDisk => self.empty_disk(self.some(1)[0], end).await,
             Change::ReplaceHost => self.replace_host(self.some(1)[0]).await,
             Change::RepeatedDeaths => self.lose_hosts_repeatedly().await,
@@ -283,6 +288,26 @@ impl Operator {
             self.deployment.up([host]).await;
             self.pause(&[0, 500, 3_000]).await;
         }
+    }
+
+    async fn start_without_volumes(&self) {
+        let deployment = &self.deployment;
+        let hosts = self.some(self.count());
+
+        self.note("start without volumes");
+        deployment.down(hosts.iter().copied(), End::Crash).await;
+        hosts.iter().for_each(|host| deployment.unmount(*host));
+        deployment.up(hosts.iter().copied()).await;
+
+        let is_ready = |host: &u32| deployment.running(*host).is_some_and(|it| it.is_ready());
+        if deployment.within(secs(self.draw(&[3, 12])), || hosts.iter().any(is_ready)).await {
+            self.fail("an empty store is ready");
+        }
+
+        self.note("start with volumes");
+        deployment.down(hosts.iter().copied(), End::Crash).await;
+        hosts.iter().for_each(|host| deployment.mount(*host));
+        deployment.up(hosts).await;
     }
 
     pub(super) async fn empty_disk(&self, host: u32, end: End) {

@@ -35,6 +35,10 @@ impl Operator {
         // disks are available.
         let kinds: &[Fault] = match stays_calm || change == Change::NewIds {
             true => &[Fault::Delay],
+            // The end of a power cut would start a host with its volume, which the others then join.
+            false if change == Change::StartWithoutVolumes => {
+                &[Fault::Split, Fault::Delay, Fault::Backlog]
+            }
             false => &[Fault::Split, Fault::PowerCut, Fault::Delay, Fault::Backlog],
         };
         let mut faults = Vec::new();

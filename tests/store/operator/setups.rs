@@ -35,6 +35,7 @@ fn replicas(size: Size) -> Vec<Case<u32>> {
         Size::Small => in_turn("replicas", [1, 3, 2, 1]),
         Size::Sick => in_turn("replicas", [3, 5, 3, 5, 4]),
         Size::TwoSites => in_turn("replicas", [4]),
+        Size::Unmounted => in_turn("replicas", [3, 4, 5]),
         Size::NewWriters => in_turn("replicas", [3]),
         Size::Wan => in_turn("replicas", [3, 3, 3, 3, 3, 3, 5, 5, 5]),
     }

@@ -223,6 +223,20 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = Who::listed)]
         without: Vec<Who>,
     },
+    /// Found the store and the Raft groups of a new cluster
+    ///
+    /// Run it once, at the first deployment, and again when a release adds a store or a group. It
+    /// permits the parts that wait now, or that start before their node's set-up ends. The permit
+    /// ends with the node's process. The command waits for all voters, and prints what it has
+    /// founded.
+    ///
+    /// It changes no part that it finds, but it cannot see one that it cannot reach. So if the
+    /// cluster has had data, mount or recover that instead. Never run it at every start.
+    Init {
+        /// How long the nodes may take to start
+        #[arg(long, value_name = "TIME", default_value = "1m", value_parser = duration)]
+        wait: Duration,
+    },
     /// List the members, and the latest that died or left
     ///
     /// It lists the latest five that died, and the latest five that left. CLOCK is how far a

@@ -4,6 +4,7 @@ mod certificates;
 mod former;
 
 use std::path::Path;
+use std::time::Duration;
 
 use chinwag_tokio::cluster::GuestBuilder;
 use chinwag_tokio::error::{ConnectError, SecretError};
@@ -11,7 +12,7 @@ use chinwag_tokio::limits::FOLLOW_TIMEOUT;
 use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::security::Certificates;
 use chinwag_tokio::{Guest, Secret, Tokio};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use self::certificates::CertificateFiles;
 use self::former::FormerMembers;
@@ -19,9 +20,13 @@ use crate::args::Cluster;
 use crate::headers::SendHeaders;
 use crate::session::Failure;
 
+/// The least time between two attempts to connect.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
 /// Connects to a seed. A guest gives each one only `FOLLOW_TIMEOUT`, so silent seeds are asked
-/// again until the tool's timeout has passed. If all refuse, it fails at once.
-pub(crate) async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
+/// again until the tool's timeout has passed. If all refuse, it fails at once. But seeds that have
+/// not started yet are waited for until `patience` has passed.
+pub(crate) async fn connect(cluster: &Cluster, patience: Duration) -> Result<Guest, Failure> {
     let headers = SendHeaders::parse(&cluster.headers)?;
     let files = CertificateFiles::of(&cluster.certificate)?;
     let secrets = secrets(cluster, files.certificates.is_some())?;
@@ -46,9 +51,11 @@ pub(crate) async fn connect(cluster: &Cluster) -> Result<Guest, Failure> {
         tried.retain(|(seed, _)| seed != FormerMembers::NAME);
 
         let has_time = attempt.elapsed() >= FOLLOW_TIMEOUT && begun.elapsed() < cluster.timeout;
-        if !has_time || !files.can_be_read_again {
+        let may_start = matches!(error, ConnectError::Unreachable(_)) && begun.elapsed() < patience;
+        if !(has_time || may_start) || !files.can_be_read_again {
             return Err(Failure::Connect(error));
         }
+        sleep_until(attempt + RETRY_INTERVAL).await;
     }
 }
 

@@ -7,6 +7,7 @@ mod connect;
 mod contact;
 mod gone;
 mod headers;
+mod init;
 mod keys;
 mod leases;
 mod load;
@@ -27,6 +28,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use tokio::runtime::Runtime;
+use tokio::time::Instant;
 
 use args::{Args, Command, Keys};
 use session::{Failure, Session};
@@ -64,9 +66,11 @@ async fn run(args: Args) -> Result<(), Failure> {
         _ => {}
     }
     args.warn_of_seeds();
+    let begun = Instant::now();
     let session = Session::begin(&args).await.inspect_err(|_| args.warn_of_typos())?;
     match args.command {
         Command::Status { without } => status::run(&session, &without).await,
+        Command::Init { wait } => init::run(&session, begun, wait).await,
         Command::Members { states } => members::list(&session, &states).await,
         Command::Watch => watch::run(&session).await,
         Command::Top => top::run(&session).await,

@@ -18,7 +18,7 @@ use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::Error;
 use rkyv::{Archive, Deserialize};
 
-use crate::args::Args;
+use crate::args::{Args, Command};
 use crate::connect::connect;
 use crate::names::Names;
 
@@ -62,7 +62,9 @@ impl Session {
         // The other half is for connections that are still closing, and for those of browsers.
         let visits_max = descriptors_max().saturating_sub(DESCRIPTORS_RESERVED) / 2;
         let visits_max = usize::try_from(visits_max).unwrap_or(usize::MAX).max(1);
-        let guest = connect(cluster).await?;
+        let patience =
+            if let Command::Init { wait } = args.command { wait } else { Duration::ZERO };
+        let guest = connect(cluster, patience).await?;
         Ok(Self {
             guest,
             cluster: cluster.name.clone(),

@@ -29,6 +29,12 @@ pub trait Observer: Sync {
 
     /// Reports a failed call, as a phrase such as `calls shop.price on node 2: Unavailable`.
     fn report_failed_call(&self, phrase: fmt::Arguments<'_>);
+
+    /// Returns whether this run has seen `part` of `cluster` founded, or `None` outside of a run.
+    fn was_founded(&self, cluster: &str, part: &str) -> Option<bool>;
+
+    /// Reports that `part` of `cluster` has been founded.
+    fn report_founding(&self, cluster: &str, part: &str);
 }
 
 /// Makes `observer` that of the whole process. Later calls change nothing.

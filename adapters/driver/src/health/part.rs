@@ -24,6 +24,15 @@ pub trait Part: Send + Sync {
     /// Returns the state that this node knows without asking others, or `None` after the end.
     fn status(&self) -> Option<PartStatus>;
 
+    /// Returns whether the part exists, as far as this node knows. It is `None` after the end, and
+    /// for a part that keeps no data.
+    fn existence(&self) -> Option<Existence> {
+        None
+    }
+
+    /// Gives or withdraws an operator's [permit](crate::extension::Permit) to found the part.
+    fn set_founding_permitted(&self, _is_permitted: bool) {}
+
     /// Makes exactly these nodes the voters.
     fn set_voters(&self, _voters: BTreeSet<u64>, _timeout: Duration) -> Command<'_, ()> {
         unsupported()
@@ -37,6 +46,17 @@ pub trait Part: Send + Sync {
 
 fn unsupported<'a, T: Send + 'a>() -> Command<'a, T> {
     Box::pin(ready(Err(Status::new(Code::AppError, "this part has no such command"))))
+}
+
+/// The result of [`Part::existence`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Existence {
+    /// The replica has no data, and has found no replica that has any.
+    Missing,
+    /// The replica has founded the part since it started.
+    Founded,
+    /// The replica has found the part, on its disk or on other nodes.
+    Found,
 }
 
 /// A [`Part`] as one node sees it. Nodes are given by their ids.
@@ -78,14 +98,63 @@ pub struct Backup {
 pub struct Parts {
     by_name: Mutex<BTreeMap<String, Weak<dyn Part>>>,
     shared: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
+    /// This lock is held while permits are given, so that no part misses or keeps one by a race.
+    set_up: Mutex<SetUp>,
+}
+
+/// The set-up of [`Node::run`](crate::Node::run), in which further parts may start.
+#[derive(Default)]
+enum SetUp {
+    #[default]
+    NotRunning,
+    Running,
+    /// An operator has permitted the founding of all parts but these.
+    Permitted {
+        except: BTreeSet<String>,
+    },
 }
 
 impl Parts {
     /// Lists `part` until it is dropped or replaced. `name` is that of its condition.
     pub fn add(&self, name: impl Into<String>, part: &Arc<impl Part + 'static>) {
+        let name = name.into();
+        let set_up = lock(&self.set_up);
+        if let SetUp::Permitted { except } = &*set_up {
+            part.set_founding_permitted(!except.contains(&name));
+        }
+
         let mut all = lock(&self.by_name);
         all.retain(|_, part| part.strong_count() > 0);
-        all.insert(name.into(), Arc::downgrade(part) as _);
+        all.insert(name, Arc::downgrade(part) as _);
+    }
+
+    /// Permits the founding of the present parts, and of those that start before the set-up ends.
+    /// The parts `except` exist already, and lose any permit that they have.
+    pub fn permit_founding(&self, except: BTreeSet<String>) {
+        let mut set_up = lock(&self.set_up);
+        let parts = self.all();
+        for (name, part) in &parts {
+            part.set_founding_permitted(!except.contains(name));
+        }
+
+        if !matches!(*set_up, SetUp::NotRunning) {
+            *set_up = SetUp::Permitted { except };
+        }
+        // `parts` may hold the last reference to a part, which must not be dropped under the lock.
+        drop(set_up);
+    }
+
+    /// Returns whether the set-up of [`Node::run`](crate::Node::run) may yet start further parts.
+    pub fn is_setting_up(&self) -> bool {
+        !matches!(*lock(&self.set_up), SetUp::NotRunning)
+    }
+
+    pub(crate) fn begin_set_up(&self) {
+        *lock(&self.set_up) = SetUp::Running;
+    }
+
+    pub(crate) fn end_set_up(&self) {
+        *lock(&self.set_up) = SetUp::NotRunning;
     }
 
     /// Returns the one value of the type `T` that all parts of this node share.

@@ -26,6 +26,7 @@ use crate::life::watch::Watch;
 use crate::node::handle::Node;
 use crate::node::identity::Identity;
 use crate::node::member_file::MemberFile;
+use crate::node::membership::with_user_entry;
 use crate::node::on;
 use crate::node::own_address::{self, OwnAddress};
 use crate::node::simulated::{self, StartedMember};
@@ -215,10 +216,10 @@ impl<R> Builder<R> {
     }
 
     /// Sets one entry of the metadata that the node publishes to other members. An entry that does
-    /// not fit makes [`Builder::start`] fail.
+    /// not fit, or the reserved key `store`, makes [`Builder::start`] fail.
     #[must_use]
     pub fn metadata_entry(mut self, key: &str, value: &str) -> Self {
-        self.metadata = self.metadata.and_then(|metadata| metadata.with(key, value));
+        self.metadata = self.metadata.and_then(|metadata| with_user_entry(&metadata, key, value));
         self
     }
 

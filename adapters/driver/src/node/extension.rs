@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use chinwag_core::__driver::endpoint::Reach;
 use chinwag_core::id::NodeId;
-use chinwag_core::membership::Destination;
+use chinwag_core::membership::{Destination, MetadataError};
 
 use crate::health::part::Parts;
 use crate::message::codec::Encoded;
 use crate::node::handle::Node;
+use crate::node::membership::STORE_KEY;
 use crate::serve::service::Service;
 
 /// A plug-in that [`Node::add_extension`] adds to a running node. It can add services, watch the
@@ -82,6 +83,17 @@ pub trait NodeExt {
 
     /// Returns the service that was added as the type `S`, while it is being served.
     fn service<S: Service>(&self) -> Option<Arc<S>>;
+
+    /// Returns whether the node listens on loopback and advertises that, so that no other host can
+    /// reach it.
+    fn is_on_loopback(&self) -> bool;
+
+    /// Sets the metadata entry `store`, which [`Node::set_metadata_entry`] refuses. It marks the
+    /// node as a replica of the store.
+    ///
+    /// # Errors
+    /// See [`MetadataError`]; nothing has changed then.
+    fn set_store_entry(&self, value: &str) -> Result<(), MetadataError>;
 }
 
 impl NodeExt for Node {
@@ -122,6 +134,15 @@ impl NodeExt for Node {
 
     fn service<S: Service>(&self) -> Option<Arc<S>> {
         self.shared().registry.instance()
+    }
+
+    fn is_on_loopback(&self) -> bool {
+        let addrs = [self.local_addr(), self.advertised_addr()];
+        addrs.iter().all(|addr| addr.ip().to_canonical().is_loopback())
+    }
+
+    fn set_store_entry(&self, value: &str) -> Result<(), MetadataError> {
+        self.edit_metadata(|metadata, _| metadata.with(STORE_KEY, value), |_| {})
     }
 }
 

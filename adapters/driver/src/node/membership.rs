@@ -118,6 +118,21 @@ impl Node {
     }
 }
 
+/// The key of the metadata entry that marks a replica of the store.
+pub(super) const STORE_KEY: &str = "store";
+
+/// Returns `metadata` with an entry of the program's, unless its key is the store's.
+pub(super) fn with_user_entry(
+    metadata: &Metadata,
+    key: &str,
+    value: &str,
+) -> Result<Metadata, MetadataError> {
+    if key == STORE_KEY {
+        return Err(MetadataError::ReservedKey);
+    }
+    metadata.with(key, value)
+}
+
 /// # Metadata and the advertised address
 impl Node {
     /// Replaces this node's metadata, and gossips the change to the other members.
@@ -131,6 +146,13 @@ impl Node {
     pub fn set_metadata(&self, metadata: Metadata) -> Result<(), MetadataError> {
         let keeps_data_center = metadata.get(DATA_CENTER_KEY).is_none();
         let replace = |present: &Metadata, pinned: &BTreeSet<String>| {
+            // A replica may pass back its own entry, which has one byte.
+            if let Some(value) = metadata.get(STORE_KEY)
+                && (value.len() != 1 || present.get(STORE_KEY).is_none())
+            {
+                return Err(MetadataError::ReservedKey);
+            }
+
             let is_kept = |key: &str| match key {
                 DATA_CENTER_KEY if keeps_data_center => true,
                 _ => pinned.contains(key),
@@ -147,13 +169,12 @@ impl Node {
     /// [`Node::members`] shows the change only a moment later. [`Node::wait_for`] can await it.
     ///
     /// These keys are reserved: `dc` for the data centre, `name` for the name, and all that begin
-    /// with `chinwag.`. So is `store`: a replica of the store overwrites it, and any value of one
-    /// byte makes a member count as a replica.
+    /// with `chinwag.`. The key `store` is refused, because it marks a replica of the store.
     ///
     /// # Errors
     /// See [`MetadataError`]; nothing has changed then.
     pub fn set_metadata_entry(&self, key: &str, value: &str) -> Result<(), MetadataError> {
-        self.edit_metadata(|metadata, _| metadata.with(key, value), |_| {})
+        self.edit_metadata(|metadata, _| with_user_entry(metadata, key, value), |_| {})
     }
 
     /// Sets one entry as [`Node::set_metadata_entry`] does, and makes [`Node::set_metadata`] keep
@@ -163,7 +184,7 @@ impl Node {
     /// See [`MetadataError`]; nothing has changed then.
     pub fn pin_metadata_entry(&self, key: &str, value: &str) -> Result<(), MetadataError> {
         let pin = |pinned: &mut BTreeSet<String>| _ = pinned.insert(key.to_owned());
-        self.edit_metadata(|metadata, _| metadata.with(key, value), pin)
+        self.edit_metadata(|metadata, _| with_user_entry(metadata, key, value), pin)
     }
 
     /// Removes one entry from this node's metadata, even if it is pinned.
@@ -177,7 +198,7 @@ impl Node {
     /// Replaces this node's metadata with the result of `edit`. On success, lets `repin` update the
     /// pinned keys, which `set_metadata` preserves. Both closures run under the membership lock, so
     /// they must not be user code.
-    fn edit_metadata(
+    pub(super) fn edit_metadata(
         &self,
         edit: impl FnOnce(&Metadata, &BTreeSet<String>) -> Result<Metadata, MetadataError>,
         repin: impl FnOnce(&mut BTreeSet<String>),

@@ -38,6 +38,7 @@ mod member_file;
 pub(crate) mod node_or_guest;
 pub mod on;
 mod own_address;
+pub(crate) mod permit;
 #[cfg(feature = "metrics")]
 mod record;
 mod report;

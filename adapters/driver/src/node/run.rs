@@ -58,6 +58,7 @@ impl Node {
     ) -> impl Future<Output = Result<(), RunError>> {
         // The condition is added before the first poll, so that the node is not ready in between.
         let condition = self.shared().conditions.add_set_up();
+        self.shared().parts.begin_set_up();
         let mut set_up = Box::pin(self.runtime().scope(set_up));
 
         async move {
@@ -75,6 +76,7 @@ impl Node {
                     && let Poll::Ready(result) = set_up.as_mut().poll(cx)
                 {
                     set_up_value = Some(result.map_err(RunError::SetUp)?);
+                    self.shared().parts.end_set_up();
                     condition.end_set_up();
                 }
                 stop.as_mut().poll(cx).map(|_| Ok(()))

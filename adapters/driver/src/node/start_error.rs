@@ -66,7 +66,7 @@ pub enum StartError {
     /// A limit in the RPC configuration is out of range.
     #[error("{0}")]
     RpcConfig(#[source] rpc::ConfigError),
-    /// The node's metadata is too long, or has an empty key.
+    /// The node's metadata is too long, or has an empty or reserved key.
     #[error("{0}")]
     Metadata(#[source] MetadataError),
     /// Encryption could not be set up: the crypto provider lacks a required algorithm, or there are

@@ -38,6 +38,10 @@ pub enum MetadataError {
     /// A key is empty.
     #[error("a metadata key is empty")]
     EmptyKey,
+    /// The key is `store`. That entry marks a member as a replica of the store, and the other
+    /// replicas would wait for it.
+    #[error("the metadata key `store` is reserved for the replicas of the store; use another key")]
+    ReservedKey,
     /// The node has left the cluster or has ended, so its metadata can no longer change.
     #[error("this node has left the cluster or has ended")]
     HasLeft,

@@ -45,7 +45,7 @@ impl Store {
 
         let mut writer = Writer::begin(output).await?;
         let mut count = 0;
-        for name in self.keyspaces() {
+        for name in self.held_keyspaces() {
             let keyspace = self.keyspace(&name).map_err(ReadError::from)?;
             let mut next = Some(Bound::Unbounded);
             while let Some(from) = next {

@@ -1,5 +1,6 @@
 //! [`StoreExtension`]: configures a replica and starts it on a node.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use futures_util::future::BoxFuture;
 
 use super::operator::Operator;
 use super::store::Store;
+use crate::MemoryStorage;
 use crate::model::config::Config;
 use crate::replica::{OpenError, Replica};
 use crate::storage::Storage;
@@ -26,8 +28,8 @@ use crate::sync::{collector, departure, metrics, upkeep};
 ///
 /// # One node
 ///
-/// A single replica is a `Quorum` by itself, and needs no settings. If its node has seeds, as every
-/// simulated one does, set `replicas_at_least(1)`. It then first waits 5 s for members.
+/// A single replica is a `Quorum` by itself, and needs no settings on loopback. Beyond loopback, or
+/// if its node has seeds, set `replicas_at_least(1)`. With seeds, it first waits 5 s for members.
 ///
 /// ```
 /// use chinwag_store::{Consistency, MemoryStorage, StoreExtension};
@@ -52,7 +54,11 @@ impl StoreExtension {
     /// Creates a builder with default settings for a replica that keeps its documents in `storage`.
     /// Nothing else may write to that storage.
     pub fn new(storage: impl Storage) -> Self {
-        Self { storage: Arc::new(Arc::new(storage)), config: Config::default() }
+        let any: &dyn Any = &storage;
+        let is_in_memory = any.is::<MemoryStorage>() || any.is::<Arc<MemoryStorage>>();
+
+        let config = Config { is_in_memory, ..Config::default() };
+        Self { storage: Arc::new(Arc::new(storage)), config }
     }
 
     /// Sets how long a read or write waits for other replicas, and for a local storage that does
@@ -130,27 +136,38 @@ impl StoreExtension {
     /// Sets the minimum number of replicas, this one included. A new store is founded only by that
     /// many replicas. `Quorum` and `All` assume at least that many (PROTOCOL.md §6.3.8).
     ///
-    /// A node with seeds must set it, unless it has [`may_found(false)`](Self::may_found):
-    /// `add_extension` fails with [`OpenError::NoReplicaCount`]. Otherwise the default is 1. Set it
-    /// too if you add the seeds later, or an emptied replica is a quorum until it finds the others.
+    /// A node beyond loopback or with seeds must set it, unless it has
+    /// [`may_found(false)`](Self::may_found): `add_extension` fails with
+    /// [`OpenError::NoReplicaCount`]. Otherwise the default is 1.
     #[must_use]
     pub fn replicas_at_least(mut self, count: usize) -> Self {
         self.config.replicas_min = Some(count);
         self
     }
 
-    /// Sets whether this replica may found a new store when it finds none. Default `true`.
+    /// Sets whether this replica may found a new store when it finds none.
     ///
-    /// Turn it off once the store exists. Otherwise `replicas_at_least` empty replicas that reach
-    /// only each other found a second store, whose reads miss the writes of the first until the two
-    /// merge. With `false`, an empty replica waits for a store, or for a replica that founds one.
+    /// By default it waits until an operator runs `chinwag init`, because an empty disk is no proof
+    /// of a new cluster. These replicas need no command:
+    ///
+    /// - Those on loopback.
+    /// - A single one, with a [count](Self::replicas_at_least) of 1, on a node without seeds.
+    /// - Founders that all use [`MemoryStorage`]. Any other [`Storage`] counts as a file.
+    /// - In the simulator, those that found the store for the first time.
+    ///
+    /// With `false`, the replica never founds a store, whatever an operator does. It waits for one,
+    /// or for a replica that founds one.
+    ///
+    /// `true` stands for the command, as in a program without the extension `Admin`. Give it only
+    /// at the first deployment. Otherwise `replicas_at_least` empty replicas that reach only each
+    /// other found a second store, whose reads miss the writes of the first until the two merge.
     ///
     /// If one of two stores purges a delete before they merge, the key gets the other's value,
     /// however old. Either roster can win the merge. If the winner has no live majority, `Quorum`
     /// fails until you start or forget its absent voters.
     #[must_use]
     pub fn may_found(mut self, may_found: bool) -> Self {
-        self.config.may_found = may_found;
+        self.config.may_found = Some(may_found);
         self
     }
 
@@ -158,7 +175,7 @@ impl StoreExtension {
     /// use the storage. Default 32 MiB; 0 turns the cache off.
     ///
     /// A document takes about 200 bytes more than its key and value. A storage that never waits,
-    /// such as [`MemoryStorage`](crate::MemoryStorage), has no cache.
+    /// such as [`MemoryStorage`], has no cache.
     #[must_use]
     pub fn read_cache_len(mut self, len: usize) -> Self {
         self.config.read_cache_len = len;
@@ -197,7 +214,8 @@ impl StoreExtension {
 
     /// Opens the replica, and starts its services and tasks.
     async fn open(self, node: &Node) -> Result<Store, OpenError> {
-        if self.config.founds_alone_by_default() && !node.seeds().is_empty() {
+        let may_have_peers = !node.is_on_loopback() || !node.seeds().is_empty();
+        if self.config.founds_alone_by_default() && may_have_peers {
             return Err(OpenError::NoReplicaCount);
         }
         self.warn_of_zeros(node);

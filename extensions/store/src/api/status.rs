@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chinwag::NodeId;
-use chinwag::extension::{Part, PartStatus};
+use chinwag::extension::{Existence, Part, PartStatus};
 
 use crate::replica::Replica;
 use crate::roster::census::Census;
@@ -26,6 +26,15 @@ impl Part for Replica {
             status.lag = Some(wanted.saturating_sub(held));
         }
         Some(status)
+    }
+
+    fn existence(&self) -> Option<Existence> {
+        self.standing.existence().ok()
+    }
+
+    fn set_founding_permitted(&self, is_permitted: bool) {
+        self.standing.permit.set_granted(is_permitted);
+        self.standing.stir();
     }
 }
 

@@ -43,8 +43,18 @@ impl Store {
     }
 
     /// Returns the sorted names of the keyspaces in which the local replica holds a document or a
-    /// tombstone. A new replica lacks some until it is [ready](Self::ready).
-    pub fn keyspaces(&self) -> Vec<String> {
+    /// tombstone. A new replica first waits for its copy of the store.
+    ///
+    /// # Errors
+    /// As [`Keyspace::len`].
+    pub async fn keyspaces(&self) -> Result<Vec<String>, ReadError> {
+        self.shared.first_copy().await?;
+        drop(self.shared.replica.node_for_user().await?);
+        Ok(self.held_keyspaces())
+    }
+
+    /// Returns the sorted names of the keyspaces that the replica holds now.
+    pub(super) fn held_keyspaces(&self) -> Vec<String> {
         self.shared.replica.documents.roots().into_keys().collect()
     }
 
@@ -166,7 +176,9 @@ impl Store {
     /// [`timeout`](crate::StoreExtension::timeout).
     ///
     /// A new replica takes writes before it is ready, once a voter knows of it. It also takes them
-    /// while it has met no other replica. The others may not list the writer of such a write in
+    /// while it has met no other replica, unless it is on files and
+    /// [waits for `chinwag init`](crate::StoreExtension::may_found).
+    /// The others may not list the writer of such a write in
     /// [`pending_hand_overs`](Self::pending_hand_overs). If the write arrives more than
     /// `purge_after` late, it can replace a newer delete. That can happen to a write below `Quorum`
     /// on any replica that starts cut off from the others, and stays so beyond `purge_after`.

@@ -5,6 +5,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use chinwag::extension::NodeExt;
 use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::WallTime;
 use chinwag::server::{Handler, Methods};
@@ -72,8 +73,7 @@ impl Liar {
         let lies = Lies { draw: Box::new(draw), wall, epoch, storage, honest };
         let liar = Self(Arc::new(Mutex::new(lies)));
         node.add_service(liar.clone()).map_err(OpenError::Service)?;
-        node.set_metadata_entry(members::KEY, members::value(false))
-            .map_err(OpenError::Metadata)?;
+        node.set_store_entry(members::value(false)).map_err(OpenError::Metadata)?;
         Ok(liar)
     }
 

@@ -17,7 +17,10 @@ pub(crate) struct Config {
     /// The minimum number of replicas that `Quorum` and `All` assume, this one included, if the
     /// user has set it.
     pub(crate) replicas_min: Option<usize>,
-    pub(crate) may_found: bool,
+    /// Whether the replica may found a store, if the user has set it.
+    pub(crate) may_found: Option<bool>,
+    /// Whether the storage is a `MemoryStorage`, and so is empty at every start of a process.
+    pub(crate) is_in_memory: bool,
     pub(crate) read_cache_len: usize,
 }
 
@@ -33,9 +36,9 @@ impl Config {
         self.replicas_min.unwrap_or(1)
     }
 
-    /// Returns whether the replica would found a store alone, without the user having asked for it.
-    pub(crate) const fn founds_alone_by_default(&self) -> bool {
-        self.may_found && self.replicas_min.is_none()
+    /// Returns whether the replica could found a store alone, without the user having asked for it.
+    pub(crate) fn founds_alone_by_default(&self) -> bool {
+        self.may_found != Some(false) && self.replicas_min.is_none()
     }
 }
 
@@ -48,7 +51,8 @@ impl Default for Config {
             purge_after: Duration::from_secs(3_600),
             forget_after: None,
             replicas_min: None,
-            may_found: true,
+            may_found: None,
+            is_in_memory: false,
             read_cache_len: 32 << 20,
         }
     }

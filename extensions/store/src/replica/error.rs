@@ -41,13 +41,13 @@ pub enum OpenError {
     /// The node's metadata has no room for the entry `store`.
     #[error("{0}")]
     Metadata(#[source] chinwag::error::MetadataError),
-    /// The node has seeds and the replica may found a store, but
+    /// The node is beyond loopback or has seeds, and the replica may found a store, but
     /// [`replicas_at_least`](crate::StoreExtension::replicas_at_least) is not set. After a restart
     /// with an empty storage, such a replica would be a quorum by itself.
     #[error(
-        "the node has seeds, so the store needs its number of replicas: add, for example, \
-         `.replicas_at_least(3)` to the `StoreExtension`, or `.replicas_at_least(1)` if this is \
-         the only replica"
+        "the node is beyond loopback or has seeds, so the store needs its number of replicas: add, \
+         for example, `.replicas_at_least(3)` to the `StoreExtension`, or `.replicas_at_least(1)` \
+         if this is the only replica"
     )]
     NoReplicaCount,
 }

@@ -1,7 +1,7 @@
 //! Finds the cluster members that are replicas, by their metadata (PROTOCOL.md §6.1.1).
 //!
 //! The value of the entry `store` says whether the replica is joining. It has one byte, so a
-//! longer value is a label of the user's.
+//! longer value is a user's label, which release 0.2.0 allowed.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 

@@ -5,8 +5,10 @@
 
 use chinwag::NodeId;
 use chinwag::client::Headers;
+use chinwag::extension::Permission;
 
 use super::claims::Invalid;
+use super::founding::Stance;
 use super::keepers::KeeperId;
 use super::{Origin, Roster, RosterId, StorageId};
 use crate::model::limits::GENERATION_MAX;
@@ -21,8 +23,11 @@ const LEN: usize = FLAGS_AT + 1 + 2 * size_of::<u64>();
 
 /// The flag for [`Badge::is_intact`].
 const INTACT: u8 = 1;
-/// The flag for [`Badge::may_found`].
+/// The flags for [`Badge::stance`]. Release 0.2.0 knows only the first, so it never waits for a
+/// replica that awaits a permit, and counts as one on files.
 const MAY_FOUND: u8 = 2;
+const AWAITS_PERMIT: u8 = 4;
+const IN_MEMORY: u8 = 8;
 
 /// A replica's progress from joining to being a voter that has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +59,7 @@ pub(crate) struct Badge {
     pub(crate) term: u64,
     /// Whether the sender is, by that list, a keeper that no purge has passed by.
     pub(crate) is_intact: bool,
-    /// Whether the sender's settings let it found a store.
-    pub(crate) may_found: bool,
+    pub(crate) stance: Stance,
 }
 
 impl Badge {
@@ -83,6 +87,12 @@ impl Badge {
             return None;
         }
 
+        let permission = match flags & (MAY_FOUND | AWAITS_PERMIT) {
+            0 => Permission::Forbidden,
+            AWAITS_PERMIT => Permission::Awaited,
+            _ => Permission::Allowed,
+        };
+
         Some(Self {
             phase,
             storage: StorageId(storage),
@@ -90,7 +100,7 @@ impl Badge {
             keepers,
             term,
             is_intact: flags & INTACT != 0,
-            may_found: flags & MAY_FOUND != 0,
+            stance: Stance { permission, is_in_memory: flags & IN_MEMORY != 0 },
         })
     }
 
@@ -106,7 +116,14 @@ impl Badge {
         let ids = [self.storage.0, self.roster.number, self.roster.origin.0, self.roster.digest];
         header[1..FLAGS_AT].copy_from_slice(ids.map(u64::to_le_bytes).as_flattened());
 
-        header[FLAGS_AT] = u8::from(self.is_intact) * INTACT + u8::from(self.may_found) * MAY_FOUND;
+        let permission = match self.stance.permission {
+            Permission::Allowed | Permission::Granted => MAY_FOUND,
+            Permission::Awaited => AWAITS_PERMIT,
+            Permission::Forbidden => 0,
+        };
+        let in_memory = u8::from(self.stance.is_in_memory) * IN_MEMORY;
+        header[FLAGS_AT] = u8::from(self.is_intact) * INTACT + permission + in_memory;
+
         let keeping = [self.keepers, self.term];
         header[FLAGS_AT + 1..].copy_from_slice(keeping.map(u64::to_le_bytes).as_flattened());
         header

@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chinwag::NodeId;
+use chinwag::extension::Permission;
 use chinwag::protocol::time::WallTime;
 
 use super::badge::Badge;
+use super::founding::Stance;
 use super::keepers::KeeperId;
 use super::ledger::Statement;
 use super::state::State;
@@ -24,6 +26,7 @@ use crate::model::limits::GENERATION_MAX;
 pub(crate) struct Census<'a> {
     pub(crate) state: &'a State,
     pub(crate) config: &'a Config,
+    pub(crate) stance: Stance,
     pub(crate) data_center: &'a str,
     /// The other live replicas, in the order of their ids.
     pub(crate) peers: Vec<Peer<'a>>,
@@ -103,12 +106,6 @@ impl Peer<'_> {
     /// joining.
     pub(super) fn has_store(&self) -> bool {
         self.badge().is_some_and(|badge| !badge.is_joining())
-    }
-
-    /// Returns whether the peer's settings let it found a store. That is assumed until it denies
-    /// it.
-    pub(super) fn may_found(&self) -> bool {
-        self.badge().is_none_or(|badge| badge.may_found)
     }
 
     /// Builds the roster entry for this peer. The storage id is 0 if the peer has reported none.
@@ -223,7 +220,7 @@ impl<'a> Census<'a> {
         }
 
         // A joining replica that may not found a store has to find one.
-        let must_find_store = self.state.join.is_joining && !self.config.may_found;
+        let must_find_store = self.state.join.is_joining && !self.may_found();
         let needs_others = self.config.counted_min() > 1 || must_find_store;
         !needs_others && self.absent_members().is_empty()
     }
@@ -246,7 +243,8 @@ impl<'a> Census<'a> {
         if self.state.has_ever_voted() {
             return false;
         }
-        if self.roster().exists() || !self.config.may_found {
+        let is_forbidden = self.stance.permission == Permission::Forbidden;
+        if self.roster().exists() || is_forbidden || self.may_lack_volume() {
             return true;
         }
 
@@ -305,6 +303,7 @@ impl<'a> Census<'a> {
             && self.state.agrees(&heard.badge)
             && is_report_current
             && knows_local_phase
+            && !self.awaits_permit_of(peer)
     }
 
     /// Returns a copy of the state, updated from the ledger (`statement`) that `peer` has sent:

@@ -3,8 +3,8 @@
 //!
 //! The [glossary](crate::glossary) defines the terms.
 //!
-//! `may_found` is the user's setting that lets a replica begin a new store. With it off, empty
-//! replicas wait for the existing one.
+//! [`founding`](super::founding) says which replicas may begin a new store. The others wait for the
+//! existing one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -343,18 +343,18 @@ impl Census<'_> {
             // the others.
             lower_peers.next().is_none()
         } else {
-            self.config.may_found && !lower_peers.any(Peer::may_found)
+            self.may_found() && !lower_peers.any(|peer| self.may_peer_found(peer))
         }
     }
 
     /// Returns whether an operator has forgotten a voter on this replica.
-    fn has_forgotten_voter(&self) -> bool {
+    pub(super) fn has_forgotten_voter(&self) -> bool {
         self.gone().iter().any(|id| !self.is_live(*id))
     }
 
     /// Returns whether a roster founded now would go on with an existing store: some voter still
     /// has its storage, or the store is an old one without a roster.
-    fn continues_store(&self) -> bool {
+    pub(super) fn continues_store(&self) -> bool {
         if self.roster().exists() {
             self.gone().len() < self.roster().size()
         } else {

@@ -19,6 +19,7 @@ pub(crate) mod claims;
 pub(crate) mod clocks;
 pub(crate) mod count;
 mod earlier;
+pub(crate) mod founding;
 pub(crate) mod join;
 pub(crate) mod keepers;
 pub(crate) mod keeping;

@@ -9,11 +9,11 @@ use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
 
 use super::badge::{Badge, CatchUp, Phase};
+use super::founding::Stance;
 use super::join::JoinMark;
 use super::keeping::Keeping;
 use super::ledger::{Ledger, LedgerEntry};
 use super::{Origin, Roster, RosterClaim, RosterId, StorageId};
-use crate::model::config::Config;
 
 /// The name of the storage record (mark) that holds the [`Agreement`].
 pub(crate) const MARK: &str = "v1.roster";
@@ -97,9 +97,9 @@ impl State {
         !self.join.is_joining && self.is_seated()
     }
 
-    /// Returns the badge for outgoing messages. The caller provides `catch_up`, because it is not
-    /// part of the saved state.
-    pub(crate) fn badge(&self, catch_up: CatchUp, config: &Config) -> Badge {
+    /// Returns the badge for outgoing messages. The caller provides `catch_up` and `stance`,
+    /// because they are not part of the saved state.
+    pub(crate) fn badge(&self, catch_up: CatchUp, stance: Stance) -> Badge {
         let phase = match catch_up {
             _ if self.join.is_joining => Phase::Joining,
             CatchUp::Pending => Phase::Behind,
@@ -113,7 +113,7 @@ impl State {
             keepers: self.keepers().digest(),
             term: self.own_record().term,
             is_intact: self.is_intact(),
-            may_found: config.may_found,
+            stance,
         }
     }
 

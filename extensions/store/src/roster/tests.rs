@@ -4,12 +4,14 @@ mod transitions;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chinwag::extension::Permission;
 use chinwag::protocol::time::{WallTime, nanos};
 use chinwag::{Consistency, Timestamp, View};
 
 use super::badge::{Badge, CatchUp, Phase};
 use super::census::{Census, Heard, Peer};
 use super::changes::Intent;
+use super::founding::Stance;
 use super::join::JoinMark;
 use super::ledger::{Absence, Statement};
 use super::state::{Agreement, State};
@@ -104,7 +106,7 @@ fn among<T>(
     live: &[(u64, Phase, StorageId)],
     ask: impl FnOnce(&Census<'_>) -> T,
 ) -> T {
-    let own = state.badge(CatchUp::Done, config);
+    let own = state.badge(CatchUp::Done, Stance::default());
     let heard = Vec::from_iter(live.iter().map(|&(_, phase, storage)| Heard {
         epoch: 1,
         badge: Badge { phase, storage, is_intact: false, ..own },
@@ -118,7 +120,13 @@ fn among<T>(
         says_joining: heard.badge.is_joining(),
         heard: Some(heard),
     });
-    ask(&Census { state, config, data_center: site(1), peers: peers.collect() })
+    ask(&Census {
+        state,
+        config,
+        stance: Stance::default(),
+        data_center: site(1),
+        peers: peers.collect(),
+    })
 }
 
 /// PROTOCOL.md §6.8.1.
@@ -159,7 +167,7 @@ fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     assert!(
         !state.handle_prepare(next.id(), 2)
             && !state
-                .handle_confirm(&state.badge(CatchUp::Done, &Config::default()), Timestamp::MAX)
+                .handle_confirm(&state.badge(CatchUp::Done, Stance::default()), Timestamp::MAX)
     );
 }
 
@@ -316,7 +324,7 @@ fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
     let floor = Timestamp::from_raw(9);
     state.raise_floor(floor);
     let badge =
-        Badge { storage: voter(2).storage, ..state.badge(CatchUp::Done, &Config::default()) };
+        Badge { storage: voter(2).storage, ..state.badge(CatchUp::Done, Stance::default()) };
     for (sender, badge, refused) in [
         (2, badge, None),
         (2, Badge { phase: Phase::Behind, ..badge }, None),
@@ -344,7 +352,7 @@ fn a_badge_has_fixed_bytes() {
         keepers: 5,
         term: 6,
         is_intact: true,
-        may_found: false,
+        stance: Stance { permission: Permission::Forbidden, is_in_memory: false },
     };
     let bytes = b"b\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0";
     let header = badge.to_header();
@@ -352,6 +360,17 @@ fn a_badge_has_fixed_bytes() {
     assert_eq!(Badge::parse(&header), Some(badge));
     assert_eq!(Badge::parse(&[&header[..], b"more"].concat()), Some(badge));
     assert!((0..header.len()).all(|len| Badge::parse(&header[..len]).is_none()));
+
+    let stances = [
+        (Permission::Allowed, false, 0b0011),
+        (Permission::Awaited, false, 0b0101),
+        (Permission::Awaited, true, 0b1101),
+    ];
+    for (permission, is_in_memory, flags) in stances {
+        let badge = Badge { stance: Stance { permission, is_in_memory }, ..badge };
+        assert_eq!(badge.to_header()[bytes.len()], flags);
+        assert_eq!(Badge::parse(&badge.to_header()), Some(badge));
+    }
 }
 
 #[test]

@@ -167,7 +167,7 @@ impl Janitor {
     ) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let replica = &self.replica;
-        let badge = state.badge(CatchUp::Done, &replica.config);
+        let badge = state.badge(CatchUp::Done, replica.standing.stance());
         let me = replica.me;
 
         // This replica confirms like every other voter: it holds the tombstones durably, and its
@@ -202,7 +202,7 @@ impl Janitor {
         let client = self.replica.node().ok()?.client::<StoreService>(node);
         let config = &self.replica.config;
         let client = client.timeout(config.timeout);
-        let badge = state.badge(CatchUp::Done, config);
+        let badge = state.badge(CatchUp::Done, self.replica.standing.stance());
         let mut reply = peers::send(&client, message, badge).await.ok()?;
 
         let ticket = reply.body.stale.as_ref().map(ArchivedTicket::check);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::extension::Permission;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, nanos};
 use chinwag::{NodeId, Status};
@@ -170,8 +171,10 @@ impl Proposer {
         let Some(roster) = roster else { return Ok(Some(now + UPKEEP_EVERY)) };
 
         // A lone, unused replica creates no roster: it may be an emptied one that finds the others
-        // late.
-        let is_unused = is_alone && replica.documents.is_empty() && !self.shared.is_roster_wanted();
+        // late. An operator's permit says that it is not, and would end with this process.
+        let is_granted = replica.standing.permit.permission() == Permission::Granted;
+        let is_wanted = is_granted || self.shared.is_roster_wanted();
+        let is_unused = is_alone && replica.documents.is_empty() && !is_wanted;
         if is_unused && replica.standing.is_joining() {
             return Ok(Some(now + UPKEEP_EVERY));
         }
@@ -198,6 +201,9 @@ impl Proposer {
         }
 
         self.founds_since = None;
+        if replica.standing.census(|census| census.lacks_store())? {
+            replica.standing.note_founding();
+        }
         replica.adopt(&roster).await?;
         Ok(None)
     }

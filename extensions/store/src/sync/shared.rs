@@ -22,6 +22,7 @@ use super::spread::Spread;
 use super::survey::Survey;
 use crate::model::config::Config;
 use crate::model::lock;
+use crate::replica::error::ReadError;
 use crate::replica::{Failure, Replica};
 use crate::roster::census::Census;
 use crate::roster::changes::Intent;
@@ -187,6 +188,22 @@ impl Shared {
                 replica.standing.stir();
             }
             let _closed = Box::pin(self.pause(stirred, until)).await;
+        }
+    }
+
+    /// Waits at most `timeout` until the replica has its first copy of the store.
+    pub(crate) async fn first_copy(&self) -> Result<(), ReadError> {
+        let until = self.replica.runtime().now().mono + self.config.timeout;
+
+        loop {
+            let stirred = self.replica.standing.stirred();
+            if self.readiness.has_first_copy() {
+                return Ok(());
+            }
+            if self.replica.node_for_user().await?.now().mono >= until {
+                return Err(ReadError::NotCopied);
+            }
+            self.pause(stirred, until).await?;
         }
     }
 

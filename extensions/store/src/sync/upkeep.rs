@@ -12,7 +12,7 @@ use chinwag::{NodeId, Timestamp};
 use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::model::lock;
-use crate::replica::{Failure, Replica};
+use crate::replica::Failure;
 use crate::roster::state::State;
 
 /// The first delay before retrying to exchange rosters with a peer. It doubles up to
@@ -24,13 +24,19 @@ const PAUSE_FIRST: Duration = Duration::from_millis(50);
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     let replica = &shared.replica;
     let greeting = Arc::new(Mutex::new(BTreeSet::new()));
-    let mut must_warn = shared.config.founds_alone_by_default();
+    let mut has_warned = false;
     loop {
         let stirred = replica.standing.stirred();
         replica.standing.keep_advertised();
-        if must_warn && replica.standing.state().roster().ids().any(|id| id != replica.me) {
-            must_warn = false;
-            warn_of_missing_minimum(replica);
+
+        // Other replicas may only be slow to start.
+        if !has_warned
+            && !shared.is_starting(replica.node()?.now().mono)
+            && let Some(reason) = replica.standing.missing_permit()
+        {
+            has_warned = true;
+            let local = replica.me;
+            tracing::warn!(target: "chinwag::store", %local, "the replica waits: {reason}");
         }
 
         contact_peers(&shared, &greeting)?;
@@ -49,6 +55,8 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         let _advanced = shared.readiness.advance(&sick).await;
         if !replica.standing.is_ready() {
             replica.standing.set_awaited(shared.readiness.awaited(&sick)?);
+        } else if replica.standing.state().is_voting() {
+            replica.standing.permit.note_founded();
         }
         for peer in shared.readiness.wanted() {
             shared.spread.request_exchange(peer);
@@ -80,15 +88,6 @@ fn contact_peers(
         });
     }
     Ok(())
-}
-
-fn warn_of_missing_minimum(replica: &Replica) {
-    tracing::warn!(
-        target: "chinwag::store",
-        local = %replica.me,
-        "the store has several voters, but `replicas_at_least` is not set: if this replica \
-         restarts empty, it is a quorum by itself until it finds the others, and reads miss keys",
-    );
 }
 
 /// Samples the connections to the other replicas until the store is closed. Unlike [`run`], it

@@ -181,6 +181,10 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
                 if output.is_some() {
                     replica.changes.note();
                 }
+                // Entry 0 only names the founders.
+                if entry.log_id.index > 0 {
+                    replica.permit.note_founded();
+                }
                 replica.identity.learn_from(entry.log_id.into()).await?;
                 replica.applied.set(entry.log_id.into());
 

@@ -38,7 +38,6 @@ use self::bridge::Types;
 pub use self::error::ReplicaError;
 pub use self::handle::Watcher;
 use self::handle::{Operator, Router, Routers};
-use self::history::Founders;
 pub use self::history::{BackupError, Recovered};
 use self::leadership::{GroupMetrics, Metrics};
 pub use self::machine::StateMachine;
@@ -97,7 +96,8 @@ impl<S: StateMachine> Replicated<S> {
     /// end of the node.
     ///
     /// Every node makes this call, at every start, with the ids of the present voters. A replica
-    /// with an empty log founds the group with them once all have started with empty logs.
+    /// with an empty log founds the group with them once all have started with empty logs, and
+    /// [may found](Settings::may_found): beyond loopback, an operator runs `chinwag init` once.
     /// Otherwise the log knows the voters. A node that is no voter can write and read, and holds no
     /// copy until [`set_voters`](Self::set_voters) names it, unless it is a
     /// [learner](Settings::learner). With `may_found(false)`, `voters` may be empty.
@@ -283,20 +283,19 @@ fn spawn_replica(
     settings: Settings,
 ) -> Result<(Arc<Router>, Arc<Signals>), ReplicaError> {
     let config = settings.config(shell.names.unnumbered)?;
-    if voters.is_empty() && settings.may_found {
+    let may_found = settings.may_found != Some(false);
+    if voters.is_empty() && may_found {
         let why = "a group needs at least one voter; to join one, use `may_found(false)`";
         return Err(ReplicaError::Invalid(why.into()));
     }
 
     let run = node.runtime().seed();
-    let may_found = settings.may_found;
     let invalid = |why: MetricError| ReplicaError::Invalid(why.to_string());
     let metrics = Metrics::of(node).map_err(invalid)?;
 
     let would_found = may_found && voters.contains(&node.id().get());
     let founder_ids = if would_found { voters.clone() } else { Ids::new() };
-    let founders = Founders::new(founder_ids);
-    let shared = Shared::new(shell, node.runtime(), log.clone(), settings, metrics, founders);
+    let shared = Shared::new(shell, node, log.clone(), settings, metrics, founder_ids);
     let name = shared.name;
     let series = GroupMetrics::of(node, name).map_err(invalid)?;
 

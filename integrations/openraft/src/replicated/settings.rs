@@ -22,7 +22,7 @@ const STAND_AFTER_DEFAULT: Duration = Duration::from_millis(1_320);
 pub struct Settings {
     election_timeout: Option<Duration>,
     pub(crate) snapshot_every: Option<u64>,
-    pub(crate) may_found: bool,
+    pub(crate) may_found: Option<bool>,
     pub(crate) shard: Option<u64>,
     pub(crate) is_learner: bool,
 }
@@ -32,7 +32,7 @@ impl Default for Settings {
         Self {
             election_timeout: None,
             snapshot_every: None,
-            may_found: true,
+            may_found: None,
             shard: None,
             is_learner: false,
         }
@@ -78,15 +78,26 @@ impl Settings {
         Self { snapshot_every: Some(snapshot_every), ..self }
     }
 
-    /// Sets whether a replica with an empty log may found the group. Default `true`.
+    /// Sets whether a replica with an empty log may found the group. A group is founded only when
+    /// all the named voters have empty logs, and all of them may.
     ///
-    /// A group is founded only when all the named voters have empty logs. Turn this off once the
-    /// group exists. Otherwise voters that have all lost their logs, or a new list of voters that
-    /// reaches no replica of the group, found a second group of the same name. When the two meet,
-    /// replicas end with [`ReplicaError::OtherGroup`].
+    /// By default a replica waits until an operator runs `chinwag init`, because an empty log is no
+    /// proof of a new group. These replicas need no command:
+    ///
+    /// - Those on loopback.
+    /// - The only voter of a group, on a node without seeds.
+    /// - In the simulator, those that found the group for the first time.
+    ///
+    /// With `false`, the replica only joins an existing group, whatever an operator does.
+    ///
+    /// `true` stands for the command, as in a program without the extension `Admin`, or for a group
+    /// that is created at run time. Give it only while the group is new. Otherwise voters that have
+    /// all lost their logs, or a new list of voters that reaches no replica of the group, found a
+    /// second group of the same name. When the two meet, replicas end with
+    /// [`ReplicaError::OtherGroup`].
     #[must_use]
     pub fn may_found(self, may_found: bool) -> Self {
-        Self { may_found, ..self }
+        Self { may_found: Some(may_found), ..self }
     }
 
     /// Makes this a replica of the group with this number. Each shard of a state machine has its

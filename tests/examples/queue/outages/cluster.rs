@@ -13,7 +13,7 @@ use chinwag_tests::keys;
 use chinwag_tests::programs::programs;
 use futures_lite::future::or;
 use futures_util::future::join_all;
-use queue::{Error, Mode, NodeSettings, Queue, QueueClient};
+use queue::{Error, NodeSettings, Queue, QueueClient};
 use tokio::sync::Notify;
 
 /// The name of Raft's condition and part.
@@ -58,7 +58,6 @@ struct Process {
 /// The disk that the next process of a host finds.
 #[derive(Clone, Copy, Default)]
 struct DiskState {
-    has_been_used: bool,
     /// Part of the files' names, so that even a failing disk can be emptied.
     times_emptied: u32,
 }
@@ -77,7 +76,6 @@ impl Process {
             seeds: "queue:7000".into(),
             secret: keys::secret(1),
         };
-        let mode = if state.has_been_used { Mode::Join } else { Mode::Found };
         let node = queue::start_node(settings).await?;
         _ = self.node.set(node.clone().into());
         let disk = world.disk(host);
@@ -86,7 +84,7 @@ impl Process {
                 let path = |name| format!("{name}.{}", state.times_emptied);
                 let storage = RedbStorage::open_simulated(&disk, path("limits"))?;
                 let log = RedbLog::open_simulated(&disk, path("jobs"))?;
-                _ = self.queue.set(Queue::set_up(&node, log, storage, mode).await?);
+                _ = self.queue.set(Queue::set_up(&node, log, storage).await?);
                 Ok(())
             };
             if let Err(error) = node.run(set_up, self.stop_signal.notified()).await {
@@ -102,8 +100,7 @@ impl Cluster {
     pub(super) async fn start(world: &World, count: u32) -> Self {
         world.spare_hosts(2);
         world.name("queue", 0..count);
-        let spare = DiskState { has_been_used: true, times_emptied: 0 };
-        let disks = Arc::new(Mutex::new(BTreeMap::from([(count, spare)])));
+        let disks = Arc::new(Mutex::new(BTreeMap::from([(count, DiskState::default())])));
         let own_world = world.clone();
         let own_disks = disks.clone();
         let program = move |host| {
@@ -111,7 +108,6 @@ impl Cluster {
             let disk = disks.entry(host).or_default();
             let process = Arc::new(Process::default());
             let starting = process.clone().start(own_world.clone(), host, *disk);
-            disk.has_been_used = true;
             async move {
                 if let Err(error) = starting.await {
                     _ = process.error.set(error);

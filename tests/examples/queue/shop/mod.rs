@@ -9,7 +9,7 @@ mod stories;
 include!("../../../../examples/queue/shop/program.rs");
 
 mod chinwag_openraft {
-    pub(super) use ::chinwag_openraft::{Replicated, Settings, StateMachine};
+    pub(super) use ::chinwag_openraft::{Replicated, StateMachine};
 
     pub(super) use super::cluster::SimulatedLog as RedbLog;
 }

@@ -78,7 +78,7 @@ impl Cluster {
     /// Returns a command that runs the tool with `args` against this cluster.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = tool(args);
-        let seed = self.nodes[0].local_addr().to_string();
+        let seed = self.nodes[0].advertised_addr().to_string();
         command.args(["--seed", &seed, "--cluster", "shop"]).args(PATIENT);
         if let Some(file) = &self.secret {
             command.arg("--secret").arg(file);

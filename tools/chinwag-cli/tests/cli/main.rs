@@ -9,6 +9,7 @@ mod drill;
 mod fleet;
 mod golden;
 mod headers;
+mod init;
 mod keys;
 mod leases;
 mod ordinals;

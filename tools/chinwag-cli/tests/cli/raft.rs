@@ -9,7 +9,7 @@ use chinwag_tokio::Node;
 use crate::cluster::{Cluster, GENEROUS, eventually};
 
 #[derive(Default)]
-struct Text(String);
+pub(crate) struct Text(String);
 
 impl StateMachine for Text {
     const NAME: &'static str = "text";

@@ -29,7 +29,7 @@ impl Keyspace {
     /// # Errors
     /// As [`Keyspace::keys`].
     pub async fn len(&self) -> Result<usize, ReadError> {
-        self.first_copy().await?;
+        self.shared.first_copy().await?;
         drop(self.shared.replica.node_for_user().await?);
         Ok(self.shared.replica.documents.index(&self.name, |index| index.documents()))
     }
@@ -40,23 +40,6 @@ impl Keyspace {
     /// As [`Keyspace::keys`].
     pub async fn is_empty(&self) -> Result<bool, ReadError> {
         Ok(self.len().await? == 0)
-    }
-
-    /// Waits at most `timeout` until the replica has its first copy of the store.
-    pub(super) async fn first_copy(&self) -> Result<(), ReadError> {
-        let shared = &self.shared;
-        let until = shared.replica.runtime().now().mono + shared.config.timeout;
-
-        loop {
-            let stirred = shared.replica.standing.stirred();
-            if shared.readiness.has_first_copy() {
-                return Ok(());
-            }
-            if shared.replica.node_for_user().await?.now().mono >= until {
-                return Err(ReadError::NotCopied);
-            }
-            shared.pause(stirred, until).await?;
-        }
     }
 
     /// Returns the keys in `range` that have a value in the local replica, in ascending order. A
@@ -160,7 +143,7 @@ impl Keyspace {
         end: &Bound<Key>,
         max: usize,
     ) -> Result<Page<Key>, ReadError> {
-        self.first_copy().await?;
+        self.shared.first_copy().await?;
         let max = max.clamp(1, BATCH_MAX);
 
         let mut keys = Vec::new();

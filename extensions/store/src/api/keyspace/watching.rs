@@ -99,7 +99,7 @@ impl Watcher {
     /// # Errors
     /// As [`Keyspace::keys`]. So a new replica first waits until it has copied the store.
     pub async fn load(&mut self) -> Result<BTreeMap<Key, Bytes>, ReadError> {
-        self.keyspace.first_copy().await?;
+        self.keyspace.shared.first_copy().await?;
         drop(self.keyspace.shared.replica.node_for_user().await?);
 
         let mut fresh = self.keyspace.watch(&self.subscription.prefix);

@@ -190,9 +190,10 @@ impl Keyspace {
         }
 
         let must_wait = |census: &Census<'_>| {
-            // A replica that has met no store knows no voter that it could wait for.
+            // A replica that has met no store knows no voter that it could wait for. But one whose
+            // volume may be missing would lose the write when the volume returns.
             let has_voters = plan.counted != Counted::Copies || census.has_met_store();
-            has_voters && !self.shared.is_announced(census)
+            (has_voters || census.may_lack_volume()) && !self.shared.is_announced(census)
         };
         self.shared.replica.standing.census(must_wait).unwrap_or(false)
     }

@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use chinwag::cluster::WeakNode;
 use chinwag::error::MetadataError;
+use chinwag::extension::{Existence, NodeExt, Permission, Permit};
 use chinwag::protocol::time::{Instant, WallTime};
 use chinwag::{Bytes, Node, NodeId, Timestamp};
 use tokio::sync::Notify;
@@ -36,14 +37,15 @@ use tokio::sync::futures::Notified;
 
 use super::disk::Disk;
 use super::error::{Failure, WriteError};
-use super::members;
 use super::wire::{Freshness, FreshnessClaim, ReadTurn, Ticket};
+use super::{condition, members};
 use crate::model::config::Config;
 use crate::model::limits::CLOCK_LAST;
 use crate::model::{Logged, lock};
 use crate::roster::badge::{Badge, CatchUp};
 use crate::roster::census::{Census, Heard};
 use crate::roster::clocks::Clocks;
+use crate::roster::founding::Stance;
 use crate::roster::ledger::{LedgerClaim, Statement};
 use crate::roster::receipts::Receipts;
 use crate::roster::state::State;
@@ -57,6 +59,9 @@ pub(crate) struct GroupStanding {
     me: NodeId,
     node: WeakNode,
     config: Config,
+    pub(crate) permit: Permit,
+    /// Whether this replica has founded a new store since it started.
+    has_founded: AtomicBool,
     disk: Arc<Disk>,
     /// The state as it was last saved.
     state: Mutex<Arc<State>>,
@@ -92,10 +97,13 @@ impl GroupStanding {
         state: State,
         turns: u64,
     ) -> Self {
+        let is_single = config.counted_min() <= 1;
         Self {
             me: node.id(),
             node: node.downgrade(),
             config,
+            permit: Permit::new(node, condition::NAME.into(), config.may_found, is_single),
+            has_founded: AtomicBool::new(false),
             disk,
             state: Mutex::new(Arc::new(state)),
             saving: tokio::sync::Mutex::new(false),
@@ -182,6 +190,35 @@ impl GroupStanding {
         self.stir.notified()
     }
 
+    // ---- founding ----
+
+    pub(crate) fn stance(&self) -> Stance {
+        Stance { permission: self.permit.permission(), is_in_memory: self.config.is_in_memory }
+    }
+
+    pub(crate) fn note_founding(&self) {
+        self.has_founded.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn existence(&self) -> Result<Existence, Failure> {
+        // A lone replica that needs no permit serves already, and founds with its first write.
+        let is_granted = self.permit.permission() == Permission::Granted;
+        if self.census(|census| census.lacks_store() && (is_granted || !census.is_alone()))? {
+            return Ok(Existence::Missing);
+        }
+
+        let has_founded = self.has_founded.load(Ordering::Acquire);
+        Ok(if has_founded { Existence::Founded } else { Existence::Found })
+    }
+
+    /// Returns the reason to wait, if the replica has found no store and awaits a permit.
+    pub(crate) fn missing_permit(&self) -> Option<String> {
+        if !self.census(|census| census.awaits_permit()).ok()? {
+            return None;
+        }
+        Some(format!("it has not found the store; {}", Permit::ADVICE))
+    }
+
     // ---- readiness ----
 
     /// Returns whether the replica has caught up with its peers at least once since it started.
@@ -200,9 +237,12 @@ impl GroupStanding {
 
     /// Returns the text that tells an operator why the replica is not ready, and what to do.
     pub(super) fn reason_to_wait(&self) -> String {
-        if !self.config.may_found && !self.state().roster().exists() {
+        if self.config.may_found == Some(false) && !self.state().roster().exists() {
             let reason = "it has not found the store, and `may_found` is off";
             return format!("{reason}; start a replica that has the data, or one that may found");
+        }
+        if let Some(reason) = self.missing_permit() {
+            return reason;
         }
 
         let mut reason = self.describe_awaited();
@@ -231,9 +271,10 @@ impl GroupStanding {
 
     /// Returns the current badge: the phase, storage id and roster id that are sent with messages.
     pub(crate) fn badge(&self) -> Badge {
+        let stance = self.stance();
         let state = lock(&self.state);
         let catch_up = if self.is_ready() { CatchUp::Done } else { CatchUp::Pending };
-        state.badge(catch_up, &self.config)
+        state.badge(catch_up, stance)
     }
 
     /// Returns the ledger in wire form, and the value of the header `store` to send with it.
@@ -268,7 +309,7 @@ impl GroupStanding {
     /// (PROTOCOL.md §6.1.1).
     pub(crate) fn advertise(&self, node: &Node) -> Result<(), MetadataError> {
         let mut is_advertised = lock(&self.is_advertised);
-        node.set_metadata_entry(members::KEY, self.entry_value())?;
+        node.set_store_entry(self.entry_value())?;
         *is_advertised = true;
         Ok(())
     }
@@ -285,7 +326,7 @@ impl GroupStanding {
             return;
         }
 
-        match node.set_metadata_entry(members::KEY, value) {
+        match node.set_store_entry(value) {
             Ok(()) | Err(MetadataError::HasLeft) => self.is_entry_reported.clear(),
             Err(error) if self.is_entry_reported.raise() => tracing::warn!(
                 target: "chinwag::store",
@@ -339,11 +380,13 @@ impl GroupStanding {
         ask: impl FnOnce(&Census<'_>) -> T,
     ) -> T {
         let view = node.members();
+        let stance = self.stance();
         let heard = lock(&self.heard);
         let peers = view.members().iter().filter_map(|member| members::peer(member, &heard));
         let peers = peers.collect();
 
-        ask(&Census { state, config: &self.config, data_center: view.local().data_center(), peers })
+        let data_center = view.local().data_center();
+        ask(&Census { state, config: &self.config, stance, data_center, peers })
     }
 
     /// Records the latest badge of `peer`, and its ledger if `statement` has one. Then wakes

@@ -82,7 +82,7 @@ fn the_floor_refuses_no_document_of_an_intact_keeper() {
     let floor = Timestamp::from_raw(9);
     state.handle_keepers(vec![record((3, 2, 1))]);
     state.handle_roster(&roster(8, ORIGIN, &[1, 2]));
-    let janitor = state.badge(CatchUp::Done, &Config::default());
+    let janitor = state.badge(CatchUp::Done, Stance::default());
     assert!(state.handle_confirm(&janitor, floor));
     let storage = voter(3).storage;
     let badge = Badge { phase: Phase::Joining, storage, is_intact: true, ..janitor };

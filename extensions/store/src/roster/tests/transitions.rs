@@ -45,10 +45,11 @@ fn census<T>(state: &State, ask: impl FnOnce(&Census<'_>) -> T) -> T {
     let config = &Config::default();
     let data_center = site(3);
     let storage = voter(3).storage;
-    let badge = Badge { phase: Phase::Ready, storage, ..state.badge(CatchUp::Done, config) };
+    let badge =
+        Badge { phase: Phase::Ready, storage, ..state.badge(CatchUp::Done, Stance::default()) };
     let heard = Heard { epoch: 1, badge, statement: None, was_joining: false };
     let peer = Peer { id: id(3), data_center, says_joining: false, heard: Some(&heard) };
-    ask(&Census { state, config, data_center, peers: vec![peer] })
+    ask(&Census { state, config, stance: Stance::default(), data_center, peers: vec![peer] })
 }
 
 fn review(state: &mut State, wall: WallTime) {
@@ -135,7 +136,7 @@ fn each_state_has_its_effects() {
         assert_eq!(pair.stage(), stage);
         pair.keeper.start_joining();
         let voter = &pair.voter;
-        let badge = pair.keeper.badge(CatchUp::Pending, &Config::default());
+        let badge = pair.keeper.badge(CatchUp::Pending, Stance::default());
         let spares_all = voter.floor_for(id(1), &badge, 0).is_none();
         let write = Version { stamp: Timestamp::from_raw(9), node: id(1) };
         let spares_own = spares_all || voter.is_unsettled_at(id(1), &badge, write);

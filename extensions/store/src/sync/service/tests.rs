@@ -1,4 +1,5 @@
 use chinwag::cluster::Epoch;
+use chinwag::extension::{NodeExt, Permission};
 use chinwag::protocol::clock::Timestamp;
 use chinwag::{Client, Node};
 use chinwag_sim::{World, check, millis, secs};
@@ -11,6 +12,7 @@ use crate::replica::wire::{
     ArchivedReplicateReply, Freshness, FreshnessClaim, MotionClaim, Named, ReadTurn, Ticket,
 };
 use crate::roster::badge::Phase;
+use crate::roster::founding::Stance;
 use crate::roster::ledger::{Absence, AbsenceClaim, Ledger};
 use crate::roster::{Origin, RosterClaim, RosterId, StorageId};
 use crate::sync::peers;
@@ -31,7 +33,7 @@ const STRANGER: Badge = Badge {
     keepers: 0,
     term: 0,
     is_intact: false,
-    may_found: false,
+    stance: Stance { permission: Permission::Forbidden, is_in_memory: false },
 };
 
 impl Stranger {
@@ -77,9 +79,7 @@ async fn stores_and_stranger(
     let keyspace = stores[0].keyspace("k").expect("a name");
     keyspace.delete_many([0_u64; 0], Consistency::All).await.expect("all are there");
     if is_replica {
-        nodes[count]
-            .set_metadata_entry(members::KEY, members::value(false))
-            .expect("there is room");
+        nodes[count].set_store_entry(members::value(false)).expect("there is room");
     }
     let seen = count - 1 + usize::from(is_replica);
     let until = world.now() + secs(30);
@@ -434,7 +434,7 @@ fn keyspaces_are_so_many() {
         let one_more = store.keyspace("one more").expect("a name");
         let full = one_more.put(1, "x", Consistency::None).await.expect_err("full");
         assert_eq!(full.is_kept(), crate::IsKept::No, "{full}");
-        assert_eq!(store.keyspaces().len(), KEYSPACES_HELD_MAX);
+        assert_eq!(store.digests().len(), KEYSPACES_HELD_MAX);
     });
 }
 

@@ -1,14 +1,14 @@
-//! [`Operator`]: a replica's side of the commands `chinwag status` and `chinwag raft`.
+//! [`Operator`]: a replica's side of the commands `chinwag status`, `init` and `raft`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::extension::{Backup, Command, Part, PartStatus};
+use chinwag::extension::{Backup, Command, Existence, Part, PartStatus};
 use chinwag::{Code, Status};
 use openraft::async_runtime::WatchReceiver;
 
 use super::router::Router;
-use crate::replicated::history::backup;
+use crate::replicated::history::{backup, has_history};
 use crate::replicated::leadership::observe;
 use crate::replicated::wire::{Ids, is_outgoing};
 
@@ -67,6 +67,20 @@ impl Part for Operator {
             }
         }
         Some(status)
+    }
+
+    fn existence(&self) -> Option<Existence> {
+        let answer = self.0.local()?.answer();
+        if !has_history([&answer].into_iter()) {
+            return Some(Existence::Missing);
+        }
+        Some(if answer.founded_with.is_empty() { Existence::Found } else { Existence::Founded })
+    }
+
+    fn set_founding_permitted(&self, is_permitted: bool) {
+        if let Some(replica) = self.0.local() {
+            replica.shared.permit.set_granted(is_permitted);
+        }
     }
 
     fn set_voters(&self, voters: Ids, timeout: Duration) -> Command<'_, ()> {

@@ -4,13 +4,16 @@
 //! and the entries that it acknowledged, so it could follow a deposed leader or elect one that
 //! lacks committed entries. So it first asks the other replicas:
 //!
-//! - If none has any history or is still loading its log, and all the voters agree, they found the
-//!   group. A majority is not enough, because the missing voter may hold the group.
+//! - If none has any history or is still loading its log, and all the voters agree and have a
+//!   [`Permit`], they found the group. A majority is not enough, because the missing voter may hold
+//!   the group.
 //! - Otherwise it waits for answers from enough voters to intersect every majority. It cannot
 //!   have promised more than their highest vote and their longest log, so it adopts these as its
 //!   own vote and as its [floor](crate::member::Member::floor).
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag::extension::{Permission, Permit};
 
 use crate::replicated::wire::{Ballot, Ids, LOADING, Position, ProbeAnswer};
 use crate::shards::preferred;
@@ -34,7 +37,7 @@ pub(crate) struct Applicant<'a> {
     pub(crate) shard: Option<u64>,
     /// The voters that the program passed to `Replicated::start`.
     pub(crate) voters: &'a Ids,
-    pub(crate) may_found: bool,
+    pub(crate) permission: Permission,
 }
 
 impl Applicant<'_> {
@@ -44,7 +47,7 @@ impl Applicant<'_> {
         // A founder saw this very run with an empty log, so this run has lost no promise.
         let founder = answers.values().find(|answer| answer.founded_with.contains(&self.run));
         if let Some(founder) = founder
-            && self.may_found
+            && self.permission != Permission::Forbidden
         {
             return Ok(Admission::Found {
                 with: founder.founded_with.clone(),
@@ -52,9 +55,7 @@ impl Applicant<'_> {
             });
         }
 
-        // Entry 0 only names the founders, and is no history.
-        let has_history = reach(answers.values()).is_some_and(|reach| reach.index > 0);
-        if has_history { self.join_any(answers) } else { self.found(answers) }
+        if has_history(answers.values()) { self.join_any(answers) } else { self.found(answers) }
     }
 
     /// Joins the first group, in the order of their ids, whose answers suffice. If there is none,
@@ -94,7 +95,7 @@ impl Applicant<'_> {
     /// Decides whether this replica may found the group, given `answers` without any history.
     fn found(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
         let voters = self.voters;
-        if !self.may_found {
+        if self.permission == Permission::Forbidden {
             return Err(
                 "a replica of the existing group to answer, since `may_found` is off".into()
             );
@@ -104,6 +105,10 @@ impl Applicant<'_> {
         }
         if let Some((id, _)) = answers.iter().find(|(_, answer)| answer.waits_for == LOADING) {
             return Err(format!("node {id} to read its log, which may hold an existing group"));
+        }
+
+        if self.permission == Permission::Awaited {
+            return Err(format!("a replica of the existing group to answer; {}", Permit::ADVICE));
         }
 
         let mut with = Vec::new();
@@ -127,7 +132,12 @@ impl Applicant<'_> {
     /// Returns the run of the voter `id`, if its `answer` shows that it would found the same group.
     fn agreeing_run(&self, id: u64, answer: &ProbeAnswer) -> Result<u64, String> {
         if !answer.may_found {
-            return Err(format!("an existing group to answer, since node {id} may not found one"));
+            let missing = format!("an existing group to answer, since node {id} may not found one");
+            return Err(match self.permission {
+                // That node has probably started after the operator's command.
+                Permission::Granted => format!("{missing}; {}", Permit::ADVICE),
+                _ => missing,
+            });
         }
 
         // Founders must name the same voters, because they all write the same entry 0.
@@ -182,6 +192,12 @@ pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, ProbeAnswer>) -> bool
         .values()
         .find(|answer| answer.progress.is_some_and(|progress| progress.last == Some(end)));
     newest.is_some_and(|answer| !answer.all_voters().contains(&id))
+}
+
+/// Returns whether any of these replicas knows of a group. Entry 0 only names the founders, and is
+/// no history.
+pub(crate) fn has_history<'a>(answers: impl Iterator<Item = &'a ProbeAnswer>) -> bool {
+    reach(answers).is_some_and(|reach| reach.index > 0)
 }
 
 /// Returns the id of the last entry that any of these replicas holds, or may have held.

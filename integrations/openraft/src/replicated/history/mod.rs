@@ -9,7 +9,7 @@ mod owner;
 mod recovery;
 mod rivals;
 
-pub(super) use self::admission::{Admission, Applicant, is_left_out};
+pub(super) use self::admission::{Admission, Applicant, has_history, is_left_out};
 pub(super) use self::backup::backup;
 pub(super) use self::founders::Founders;
 pub(super) use self::identity::{Claim, Identity, first_term};

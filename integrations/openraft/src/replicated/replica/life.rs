@@ -88,6 +88,7 @@ pub(crate) struct Life {
     pub(crate) node: WeakNode,
     pub(crate) replica: Arc<Replica>,
     pub(crate) voters: Ids,
+    /// Whether the settings leave it possible to found the group. It also takes a permit.
     pub(crate) may_found: bool,
     pub(crate) log: RedbLog,
     pub(crate) signals: Arc<Signals>,
@@ -365,8 +366,8 @@ impl Life {
             let (mut answers, silent) = probe_all(&peers, &asked).await;
             shared.founders.prefer_own_group(&mut answers);
 
-            let applicant =
-                Applicant { id, run, shard, voters: &self.voters, may_found: self.may_found };
+            let permission = shared.permit.permission();
+            let applicant = Applicant { id, run, shard, voters: &self.voters, permission };
             let decision = applicant.decide(&answers);
             let is_moved = shard.is_some() && !shared.is_learner && is_left_out(id, &answers);
             self.record_round(id, &answers, &decision, is_moved);

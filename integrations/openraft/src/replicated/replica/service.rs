@@ -71,7 +71,8 @@ impl Replica {
     pub(crate) fn answer(&self) -> ProbeAnswer {
         let shared = &self.shared;
         let answer = self.with_base_answer(|answer| answer.clone());
-        let answer = ProbeAnswer { is_learner: shared.is_learner, ..answer };
+        let may_found = answer.may_found && shared.permit.permission().is_given();
+        let answer = ProbeAnswer { is_learner: shared.is_learner, may_found, ..answer };
         let Some(member) = self.member.get() else { return answer };
 
         let leads = self.leader().is_some();

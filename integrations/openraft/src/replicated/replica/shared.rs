@@ -6,10 +6,10 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use chinwag::extension::IgnoredFields;
+use chinwag::extension::{IgnoredFields, Permit};
 use chinwag::messages::Cbor;
 use chinwag::protocol::time::Instant;
-use chinwag::{Bytes, NodeRuntime};
+use chinwag::{Bytes, Node};
 use openraft::type_config::alias::VoteOf;
 use tokio::sync::{Notify, watch};
 
@@ -22,7 +22,7 @@ use crate::replicated::history::{Claim, Founders, Identity, Rivals};
 use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
 use crate::replicated::name::GroupName;
 use crate::replicated::state::{AnyTypes, Applied, Changes, Queries, Shell, Snapshots};
-use crate::replicated::wire::{Ballot, LogId, Position, Probe};
+use crate::replicated::wire::{Ballot, Ids, LogId, Position, Probe};
 use crate::shards::Callee;
 use crate::{RaftGroup, RedbLog, Settings, lock};
 
@@ -34,6 +34,7 @@ pub(crate) struct Shared {
     pub(crate) log: RedbLog,
     pub(crate) identity: Identity,
     pub(crate) founders: Arc<Founders>,
+    pub(crate) permit: Permit,
     pub(crate) applied: Applied,
     pub(crate) queries: Queries,
     pub(crate) snapshots: Snapshots,
@@ -61,19 +62,23 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(
         shell: &'static Shell,
-        runtime: NodeRuntime,
+        node: &Node,
         log: RedbLog,
         settings: Settings,
         metrics: Metrics,
-        founders: Founders,
+        founders: Ids,
     ) -> Self {
         let name = GroupName { machine: shell.names.unnumbered, shard: settings.shard };
+        let is_single = founders.len() == 1;
+        let permit = Permit::new(node, format!("raft {name}"), settings.may_found, is_single);
+
         Self {
             shell,
             name,
             is_learner: settings.is_learner,
             identity: Identity::new(log.clone()),
-            founders: Arc::new(founders),
+            founders: Arc::new(Founders::new(founders)),
+            permit,
             log,
             applied: Applied::default(),
             queries: Queries::default(),
@@ -84,7 +89,7 @@ impl Shared {
             refused_by_follower: watch::Sender::default(),
             abandoned: Abandoned::default(),
             rivals: Rivals::default(),
-            gate: Gate::new(runtime, Limit::Measured),
+            gate: Gate::new(node.runtime(), Limit::Measured),
             borrowed: OnceLock::new(),
             timing: settings.timing(),
             leadership: Mutex::new(Leadership::new(settings.timing())),

@@ -15,13 +15,13 @@ const VOTERS: [usize; 3] = [1, 2, 3];
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn with_join_two_lost_disks_stop_the_queue_until_it_is_recovered() {
+async fn two_lost_disks_stop_the_queue_until_it_is_recovered() {
     let Some(mut queues) = start_with_a_job().await else { return };
     kill_all_and_lose(&mut queues, &[2, 3]).await;
-    queues.start_with(2, &["--join"]);
-    queues.start_with(3, &["--join"]);
+    queues.start(2);
+    queues.start(3);
     parts_are(&queues, ["degraded 2/3", "down", "down"]).await;
-    queues.start_with(1, &["--join"]);
+    queues.start(1);
     parts_are(&queues, ["ok 3/3", "down", "ok 3/3"]).await;
 
     kill_all_and_lose(&mut queues, &[]).await;
@@ -38,7 +38,7 @@ async fn with_join_two_lost_disks_stop_the_queue_until_it_is_recovered() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn without_join_only_three_lost_disks_found_a_second_group_and_a_backup_restores_the_jobs() {
+async fn on_loopback_only_three_lost_disks_found_a_second_group_and_a_backup_restores_the_jobs() {
     let Some(mut queues) = start_with_a_job().await else { return };
     run_tool(&queues, &["raft", "backup", "queue.jobs", "backup"]).await;
     kill_all_and_lose(&mut queues, &[2, 3]).await;
@@ -95,9 +95,9 @@ async fn kill_all_and_lose(queues: &mut Queues, disks: &[usize]) {
 
 /// Recovers node 1 from `file`, and checks that all three nodes vote and job 7 is back.
 async fn recover(queues: &mut Queues, file: &str) {
-    queues.start_with(1, &["--join", "--recover", file]);
-    queues.start_with(2, &["--join"]);
-    queues.start_with(3, &["--join"]);
+    queues.start_with(1, &["--recover", file]);
+    queues.start(2);
+    queues.start(3);
     run_tool(queues, &["raft", "voters", "queue.jobs", "--set", "1,2,3"]).await;
     parts_are(queues, ["ok 3/3"; 3]).await;
     until_job_is_done(queues).await;
