@@ -35,7 +35,7 @@ impl Operator {
         // disks are available.
         let kinds: &[Fault] = match stays_calm || change == Change::NewIds {
             true => &[Fault::Delay],
-            // The end of a power cut would start a host with its volume, which the others then join.
+            // A power cut could restart a host with its volume, which the others would join.
             false if change == Change::StartWithoutVolumes => {
                 &[Fault::Split, Fault::Delay, Fault::Backlog]
             }

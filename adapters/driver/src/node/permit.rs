@@ -46,7 +46,8 @@ impl Permit {
     /// The end of the reason that a replica gives while its permit is awaited. The data comes
     /// first, because a hurried operator runs the first command that a message names.
     pub const ADVICE: &'static str = "if the cluster has had this data, mount or recover it, and \
-                                      start the nodes that hold it; only if not, run `chinwag init`";
+                                      start the nodes that hold it; only if not, run \
+                                      `chinwag init`";
 
     /// Creates the permit for the part `part` of `node`. `may_found` is the program's setting, and
     /// `is_single` says that the part is meant to have only this replica.
