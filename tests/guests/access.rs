@@ -27,8 +27,9 @@ const RAFT: &str = "add learner, append, append large, append verbatim, append v
 const CLOSED: [(&str, &str); 9] = [
     (
         "chinwag.admin",
-        "check links, count, describe, evict, forget replica, get status, install key, leave, \
-         list events, list gone, list keys, remove key, set voters, take backup, use key",
+        "check links, count, describe, evict, forget replica, get founding, get status, \
+         install key, leave, list events, list gone, list keys, permit founding, remove key, \
+         set voters, take backup, use key",
     ),
     ("chinwag.leases", "ballot, candidacy, settings, transfer"),
     ("chinwag.leases.operator", "describe, grants"),

@@ -35,6 +35,10 @@ impl Operator {
         // disks are available.
         let kinds: &[Fault] = match stays_calm || change == Change::NewIds {
             true => &[Fault::Delay],
+            // A power cut could restart a host with its volume, which the others would join.
+            false if change == Change::StartWithoutVolumes => {
+                &[Fault::Split, Fault::Delay, Fault::Backlog]
+            }
             false => &[Fault::Split, Fault::PowerCut, Fault::Delay, Fault::Backlog],
         };
         let mut faults = Vec::new();
