@@ -22,6 +22,7 @@ mod keyspaces;
 mod leaks;
 mod levels;
 mod listing;
+mod lone_voter;
 mod looking;
 mod lost_site;
 mod mutants;

@@ -74,6 +74,7 @@ impl Census<'_> {
             _ if !self.roster().exists() => vec![self.group_without_roster(level)],
             Consistency::All => vec![self.all_replicas()],
             Consistency::Quorum => vec![self.overall_majority()],
+            Consistency::LocalQuorum if self.has_lone_local_voter() => self.lone_voter_and_others(),
             Consistency::LocalQuorum => vec![self.local_majority()],
             // A stranded data centre still counts, and has no voter that could answer.
             Consistency::EachQuorum if self.has_stranded_site() => vec![Group::unreachable(1)],
@@ -127,7 +128,7 @@ impl Census<'_> {
     /// Returns the group of the replicas `merging` that a read at a quorum `level` asks besides the
     /// voters (PROTOCOL.md §6.10.5). Any of them may have the latest write, so all must answer.
     pub(crate) fn merge_group(&self, level: Consistency, merging: &BTreeSet<NodeId>) -> Group {
-        let stays_local = level == Consistency::LocalQuorum;
+        let stays_local = level == Consistency::LocalQuorum && !self.has_lone_local_voter();
         let peers = merging.iter().filter_map(|id| self.peer(*id));
         let asked = peers.filter(|peer| !stays_local || peer.data_center == self.data_center);
 
@@ -144,8 +145,31 @@ impl Census<'_> {
     /// Returns the group for `LocalQuorum`: a majority of the local data centre. A voter with an
     /// unknown data centre counts as local, and so do the unlisted replicas.
     fn local_majority(&self) -> Group {
-        let local_voters = self.roster().ids().filter(|id| self.may_be_local(*id)).count();
-        self.majority(local_voters + self.unlisted_replicas(), |id| self.may_be_local(id))
+        self.majority(self.local_size(), |id| self.may_be_local(id))
+    }
+
+    /// Returns the number of replicas that count for a majority of the local data centre.
+    fn local_size(&self) -> usize {
+        let voters = self.roster().ids().filter(|id| self.may_be_local(*id)).count();
+        voters + self.unlisted_replicas()
+    }
+
+    /// Returns whether one of several voters is alone in the local data centre. Its name may be
+    /// misspelt, so that voter is no `LocalQuorum` by itself.
+    fn has_lone_local_voter(&self) -> bool {
+        self.local_size() == 1 && self.roster().size() > 1
+    }
+
+    /// Returns the groups for a majority of all voters that includes the lone local one. That voter
+    /// may be alone with the writes from a time when its data centre had more.
+    fn lone_voter_and_others(&self) -> Vec<Group> {
+        let local = self.local_majority();
+
+        let mut others = self.overall_majority();
+        others.needed = others.needed.saturating_sub(local.needed);
+        others.live.retain(|id| !self.may_be_local(*id));
+        others.joining.retain(|id| !self.may_be_local(*id));
+        vec![local, others]
     }
 
     /// Returns the groups for `EachQuorum`: a majority of each data centre, the local one first.

@@ -169,7 +169,7 @@ fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
 fn levels_count_voters() {
     use Consistency::{All, EachQuorum, LocalQuorum, One, Quorum};
     type Row<'a> = (&'a [u64], &'a [Other], usize, Consistency, &'a [(usize, usize)]);
-    let rows: [Row<'_>; 13] = [
+    let rows: [Row<'_>; 15] = [
         (&[1, 2, 3], &[Votes(2), Votes(3)], 1, Quorum, &[(1, 2)]),
         (&[1, 2, 3], &[Left(2), Left(3)], 1, Quorum, &[(1, 0)]),
         (&[1, 2, 3], &[Joins(2), Emptied(3), Joins(4)], 1, Quorum, &[(1, 0)]),
@@ -181,7 +181,9 @@ fn levels_count_voters() {
         (&[1, 2, 3], &[Votes(2)], 1, All, &[(2, 1)]),
         (&[2], &[Left(2), Joins(3)], 1, All, &[(2, 1)]),
         (&[1, 2, 10, 11], &[Votes(2)], 1, EachQuorum, &[(1, 1), (2, 0)]),
-        (&[1, 10, 11], &[], 1, LocalQuorum, &[(0, 0)]),
+        (&[1], &[], 1, LocalQuorum, &[(0, 0)]),
+        (&[1, 10, 11], &[], 1, LocalQuorum, &[(0, 0), (1, 0)]),
+        (&[2, 10, 11], &[Votes(2), Votes(10), Votes(11)], 1, LocalQuorum, &[(1, 1), (1, 2)]),
         (&[10, 11], &[Votes(10), Votes(11)], 1, LocalQuorum, &[(1, 0)]),
     ];
     for (voters, others, least, level, expected) in rows {
