@@ -25,6 +25,7 @@ mod log;
 mod machine;
 mod memory;
 mod new_fields;
+mod other_cluster;
 mod overload;
 mod pressure;
 mod queues;

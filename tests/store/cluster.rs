@@ -44,6 +44,16 @@ impl Disks {
         self.data.lock().expect("whole").insert(to, disk);
     }
 
+    /// Returns a copy of the disk of the node `id`, as a snapshot of its volume would.
+    pub(crate) fn snapshot(&self, id: NodeId) -> MemoryStorage {
+        copy_of(&self.of(id), |_| true)
+    }
+
+    /// Replaces the disk of the node `id` from its next start on.
+    pub(crate) fn restore(&self, id: NodeId, snapshot: MemoryStorage) {
+        self.data.lock().expect("whole").insert(id, snapshot);
+    }
+
     /// Erases the disk of the node `id`, so that the node restarts with an empty one.
     pub(crate) fn lose(&self, id: NodeId) {
         self.data.lock().expect("whole").remove(&id);
@@ -279,6 +289,26 @@ pub(crate) fn contents(storage: &MemoryStorage) -> BTreeMap<(String, Key), Docum
         }
         all
     })
+}
+
+/// Returns a separate storage with the documents of `storage`, and the marks that `is_kept`
+/// selects.
+pub(crate) fn copy_of(storage: &MemoryStorage, is_kept: impl Fn(&str) -> bool) -> MemoryStorage {
+    const MARKS: [&str; 6] =
+        ["roster", "v1.roster", "v1.keepers", "v1.join", "v1.vetted", "v1.cluster"];
+
+    let copy = MemoryStorage::new();
+    let documents = contents(storage);
+    futures_lite::future::block_on(async {
+        for ((keyspace, key), document) in documents {
+            let Ok(()) = copy.merge(&keyspace, vec![(key, document)]).await;
+        }
+        for name in MARKS.into_iter().filter(|name| is_kept(name)) {
+            let Ok(Some(mark)) = storage.load_mark(name).await else { continue };
+            let Ok(()) = copy.save_mark(name, mark).await;
+        }
+    });
+    copy
 }
 
 /// Waits until `hosts` hold the same documents, including tombstones, and returns them.

@@ -29,6 +29,7 @@ mod mutants;
 mod on_disk;
 mod operator;
 mod oracle;
+mod other_cluster;
 mod own_storage;
 mod paging;
 mod pressure;

@@ -10,6 +10,7 @@ pub mod hooked;
 pub mod keys;
 pub mod life;
 pub mod log;
+pub mod named;
 pub mod output;
 pub mod programs;
 pub mod reports;

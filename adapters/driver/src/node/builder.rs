@@ -138,6 +138,8 @@ impl<R> Builder<R> {
     /// Sets the cluster's name. The node ignores nodes with another cluster name. On loopback the
     /// name defaults to `"chinwag"`. On any other address it must be set, here or in
     /// [`Builder::config`], so that two clusters do not merge by accident.
+    ///
+    /// The files of the store and of Raft keep this name, and do not open under another.
     #[must_use]
     pub fn cluster(mut self, name: impl Into<String>) -> Self {
         self.cluster = Some(name.into());

@@ -69,6 +69,9 @@ pub trait NodeExt {
     /// Returns the list through which extensions report to `chinwag status`.
     fn parts(&self) -> &Parts;
 
+    /// Returns the name of the node's cluster, by which an extension can recognise its own files.
+    fn cluster_name(&self) -> &str;
+
     /// Waits until [`Node::check_need`] passes for `name`. Only a change of a condition wakes the
     /// future, not the passing of time. It does not keep the node alive.
     fn need_met(&self, name: String) -> impl Future<Output = ()> + Send + use<Self>;
@@ -87,6 +90,10 @@ pub trait NodeExt {
 impl NodeExt for Node {
     fn parts(&self) -> &Parts {
         &self.shared().parts
+    }
+
+    fn cluster_name(&self) -> &str {
+        &self.shared().node.cluster
     }
 
     fn need_met(&self, name: String) -> impl Future<Output = ()> + Send + use<> {

@@ -50,6 +50,19 @@ pub enum OpenError {
          the only replica"
     )]
     NoReplicaCount,
+    /// The storage belongs to a cluster with another name. It was not changed.
+    #[error(
+        "the store's data belongs to the cluster {saved:?}, and this node is in {own:?}: correct \
+         the cluster's name or the file's path; to copy data to another cluster, export it and \
+         import it there"
+    )]
+    #[non_exhaustive]
+    OtherCluster {
+        /// The name of the storage's cluster.
+        saved: String,
+        /// The name of the node's cluster.
+        own: String,
+    },
 }
 
 /// The reason why an operation on the local replica failed.

@@ -26,6 +26,7 @@
 //! 3. No other lock is taken while `counters` is held.
 
 mod amending;
+mod cluster_name;
 pub(crate) mod condition;
 pub(crate) mod disk;
 pub(crate) mod documents;
@@ -52,6 +53,7 @@ use crate::model::stats::Stats;
 use crate::roster::claims::{Bounds, Invalid};
 use crate::storage::any::AnyStorage;
 
+use cluster_name::ClusterName;
 use disk::Disk;
 use documents::Documents;
 pub(crate) use error::{Failure, OpenError};
@@ -64,6 +66,7 @@ pub(crate) struct Replica {
     pub(crate) disk: Arc<Disk>,
     pub(crate) documents: Documents,
     pub(crate) standing: GroupStanding,
+    cluster_name: ClusterName,
     /// The statistics. The disk shares them, to count the errors of the storage.
     counters: Arc<Mutex<Stats>>,
     /// The condition in the node's readiness, once the store is added.
@@ -78,6 +81,8 @@ impl Replica {
         storage: Arc<dyn AnyStorage>,
         config: Config,
     ) -> Result<Self, OpenError> {
+        // This comes before any write, so that a storage of another cluster stays as it is.
+        let cluster_name = ClusterName::check(node, &*storage).await?;
         let keyspaces = storage.keyspaces().await.map_err(OpenError::Storage)?;
         let state = standing::load(node, &*storage, keyspaces.is_empty()).await?;
 
@@ -98,6 +103,7 @@ impl Replica {
             disk,
             documents,
             standing,
+            cluster_name,
             counters,
             condition: OnceLock::new(),
         })

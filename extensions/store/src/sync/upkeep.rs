@@ -53,6 +53,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         for peer in shared.readiness.wanted() {
             shared.spread.request_exchange(peer);
         }
+        let _named = replica.save_cluster_name().await;
 
         let now = replica.node()?.now().mono;
         shared.pause(stirred, now + UPKEEP_EVERY).await?;

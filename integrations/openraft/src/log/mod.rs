@@ -175,6 +175,15 @@ impl RedbLog {
         Ok(self.inner.write(change).await?)
     }
 
+    /// Queues `value` as the mark. If saving it fails, so do all later calls.
+    pub(crate) fn save_mark_later<T: Serialize + DeserializeOwned>(
+        &self,
+        mark: Mark,
+        value: &T,
+    ) -> io::Result<()> {
+        Ok(self.inner.write_later(Change::Mark(mark, encode(value)?))?)
+    }
+
     pub(crate) async fn snapshot(&self) -> io::Result<Option<StoredSnapshot>> {
         Ok(self.inner.read(0..0, |reader| reader.snapshot()).await?)
     }

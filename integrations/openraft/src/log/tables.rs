@@ -67,10 +67,12 @@ pub(crate) enum Mark {
     Backup,
     /// Whether the replica has joined a group that has had none of the voters which it names.
     AwaitsFounder,
+    /// The name of the cluster in which the replica was first ready.
+    Cluster,
 }
 
 impl Mark {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Vote,
         Self::Purged,
         Self::Committed,
@@ -79,6 +81,7 @@ impl Mark {
         Self::Group,
         Self::Backup,
         Self::AwaitsFounder,
+        Self::Cluster,
     ];
 
     pub(super) const fn key(self) -> &'static str {
@@ -91,6 +94,7 @@ impl Mark {
             Self::Group => "group",
             Self::Backup => "backup",
             Self::AwaitsFounder => "v1.awaits founder",
+            Self::Cluster => "v1.cluster",
         }
     }
 }

@@ -28,6 +28,19 @@ pub enum ReplicaError {
         /// The id of the log's node.
         node: u64,
     },
+    /// The log belongs to a cluster with another name. It was not changed.
+    #[error(
+        "the log belongs to the cluster {saved:?}, and this node is in {own:?}: correct the \
+         cluster's name or the file's path; to copy a group to another cluster, use \
+         `Replicated::recover`"
+    )]
+    #[non_exhaustive]
+    OtherCluster {
+        /// The name of the log's cluster.
+        saved: String,
+        /// The name of the node's cluster.
+        own: String,
+    },
     /// The log has failed, a value in it does not decode, or the state machine has panicked. Open
     /// the log and start the replica again when the cause is gone.
     #[error("the replica has failed: {0}")]

@@ -3,6 +3,7 @@
 
 mod admission;
 mod backup;
+pub(super) mod cluster_name;
 mod founders;
 mod identity;
 mod owner;

@@ -13,6 +13,7 @@ use super::facts::Facts;
 use super::messages::{Unready, Verdict, slow_disk};
 use super::metrics::{GroupMetrics, Sample};
 use crate::replicated::TARGET;
+use crate::replicated::history::cluster_name;
 use crate::replicated::name::GroupName;
 use crate::replicated::replica::{RaftMember, Shared};
 use crate::replicated::wire::{Ballot, Ids};
@@ -80,6 +81,11 @@ impl Monitor {
             let view = node.members();
             self.record_runs(facts, &view);
             self.log_lost_voters(facts, &view);
+
+            // Under a mistyped name, a replica hears no leader, but is ready if it is no voter.
+            if unready.is_none() && facts.leader.is_some() {
+                let _ends_the_replica = cluster_name::save(&node, &self.shared.log);
+            }
         }
 
         self.set_gauges(facts, lacks_leader);

@@ -27,7 +27,7 @@ use crate::replicated::TARGET;
 use crate::replicated::bridge::machine_of;
 use crate::replicated::handle::Operator;
 use crate::replicated::history::{
-    Admission, Applicant, Owner, first_term, is_left_out, is_other_kind,
+    Admission, Applicant, Owner, cluster_name, first_term, is_left_out, is_other_kind,
 };
 use crate::replicated::leadership::{GroupMetrics, Monitor, drive};
 use crate::replicated::name::GroupName;
@@ -331,6 +331,7 @@ impl Life {
         if is_other_kind(shell, &self.log)? {
             return Err(ReplicaError::OtherKind { needs_once: !shell.is_in_once });
         }
+        cluster_name::check(&self.node.upgrade().ok_or(ReplicaError::Stopped)?, &self.log)?;
         if saved.is_some() {
             return Ok(());
         }
