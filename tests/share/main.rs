@@ -11,4 +11,5 @@ mod runtimes;
 mod slow_members;
 mod swarms;
 mod topics;
+mod views;
 mod waiters;

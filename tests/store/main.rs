@@ -51,6 +51,7 @@ mod swarm;
 mod switched;
 mod uneven;
 mod upgraded;
+mod views;
 mod watching;
 mod whole_pages;
 mod without_store;

@@ -42,6 +42,11 @@ pub(crate) enum Fault {
     Unexpected,
     #[error("its bytes are not the {codec} that is expected: {why}")]
     Undecodable { codec: &'static str, why: String },
+    #[error(
+        "it was stored as a type with another layout, or by a build with other rkyv features; read \
+         it as the type that it had then"
+    )]
+    OtherType,
 }
 
 impl Malformed {
@@ -54,6 +59,10 @@ impl Malformed {
 
     pub(crate) fn unexpected() -> Self {
         Self { fault: Fault::Unexpected, found: None }
+    }
+
+    pub(crate) fn of_other_type() -> Self {
+        Self { fault: Fault::OtherType, found: None }
     }
 
     pub(crate) fn undecodable(codec: &'static str, why: &dyn fmt::Display) -> Self {

@@ -21,6 +21,7 @@ pub(crate) mod method;
 pub(crate) mod mismatch;
 pub(crate) mod reply_errors;
 pub(crate) mod sealed;
+mod stored;
 pub(crate) mod view;
 pub(crate) mod width;
 pub mod with;

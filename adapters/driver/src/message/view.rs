@@ -63,7 +63,8 @@ pub struct View<T: Archive> {
 }
 
 impl<T: Payload> View<T> {
-    /// Validates `bytes` as an archive of `T` that ends where `bytes` end.
+    /// Validates `bytes` as an archive of `T` that ends where `bytes` end. It cannot tell from
+    /// which type they were encoded, so read a stored view with [`View::from_stored`].
     ///
     /// Never panics. Fails when `bytes` are short, malformed, or nested deeper than [`DEPTH_MAX`].
     /// Bytes that are not aligned to 16 are copied first. Bytes from a connection are aligned, and

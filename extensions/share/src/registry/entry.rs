@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use chinwag::cluster::Epoch;
-use chinwag::{Bytes, NodeId};
+use chinwag::error::Malformed;
+use chinwag::messages::{Described, Payload};
+use chinwag::{Bytes, NodeId, View};
 
 /// The identity of a registry entry: its key, and the member that set it.
 pub(super) type Place = (Arc<str>, NodeId);
@@ -30,6 +32,15 @@ impl Entry {
     /// Returns the value as text, if it is UTF-8.
     pub fn text(&self) -> Option<&str> {
         str::from_utf8(&self.value).ok()
+    }
+
+    /// Returns the value as the view that [`Registry::set_view`](crate::Registry::set_view) has
+    /// set.
+    ///
+    /// # Errors
+    /// As [`View::from_stored`]: the member's type has another layout, or the value is not valid.
+    pub fn view<T: Payload + Described>(&self) -> Result<View<T>, Malformed> {
+        View::from_stored(self.value.clone())
     }
 }
 

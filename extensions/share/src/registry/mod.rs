@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use chinwag::cluster::Snapshot;
 use chinwag::extension::{ConditionExt, Grace};
-use chinwag::{Bytes, ClusterExtension, Node, NodeId};
+use chinwag::messages::{Described, Payload};
+use chinwag::{Bytes, ClusterExtension, Node, NodeId, View};
 use futures_util::future::BoxFuture;
 
 use self::changes::Changes;
@@ -156,6 +157,19 @@ impl Registry {
             }
             Ok(())
         })
+    }
+
+    /// Sets this node's value of `key` to `view`, with the fingerprint of its type. [`Entry::view`]
+    /// reads it. For [`Registry::apply`], `Bytes::from(&view)` gives the same value.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub fn set_view<T: Payload + Described>(
+        &self,
+        key: impl AsRef<str>,
+        view: &View<T>,
+    ) -> Result<(), SetError> {
+        self.set(key, Bytes::from(view))
     }
 
     /// Removes this node's value of `key`, and returns whether there was one. Always returns

@@ -48,11 +48,11 @@ impl From<WriteError> for Status {
 
 impl From<ReadError> for Status {
     fn from(error: ReadError) -> Self {
-        use ReadError::{Closed, Limit, NotCopied, NotReady, Replicas, Select, Storage};
+        use ReadError::{Closed, Limit, Malformed, NotCopied, NotReady, Replicas, Select, Storage};
         match &error {
             Select(_) | Storage(_) | Closed | NotCopied | NotReady => member_fault(error),
             Replicas(few) if lacks_connection(few) => member_fault(error),
-            Limit(_) | Replicas(_) => Self::from_error(error),
+            Limit(_) | Replicas(_) | Malformed(_) => Self::from_error(error),
         }
     }
 }

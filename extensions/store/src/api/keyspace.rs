@@ -11,7 +11,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag::{Bytes, Consistency, Status};
+use chinwag::messages::{Described, Payload};
+use chinwag::{Bytes, Consistency, Status, View};
 use futures_util::future::BoxFuture;
 
 use crate::model::document::Document;
@@ -70,7 +71,7 @@ impl Keyspace {
     }
 
     /// Writes `value` under `key`, and waits until the replicas that `level` requires have stored
-    /// it.
+    /// it. A [`View`] is stored with the fingerprint of its type, for [`Keyspace::get_view`].
     ///
     /// # Errors
     /// [`WriteError`], which says whether the write may become visible despite the error.
@@ -152,6 +153,21 @@ impl Keyspace {
         let key = key.into_key().map_err(LimitError::from)?;
         let document = self.read_one(key, level).await?;
         Ok(document.and_then(|document| document.value))
+    }
+
+    /// Returns the value of `key` like [`Keyspace::get`], as the view that was put there. For the
+    /// values of other reads, use [`View::from_stored`].
+    ///
+    /// # Errors
+    /// As [`Keyspace::get`], and [`ReadError::Malformed`] if the value was put as a view of a type
+    /// with another layout, or is not a valid `T`.
+    pub async fn get_view<T: Payload + Described>(
+        &self,
+        key: impl IntoKey,
+        level: Consistency,
+    ) -> Result<Option<View<T>>, ReadError> {
+        let view = self.get(key, level).await?.map(View::from_stored).transpose();
+        view.map_err(|error| ReadError::Malformed(Arc::new(error)))
     }
 
     /// Returns the values of `keys` in the same order, with `None` for an absent or deleted key.

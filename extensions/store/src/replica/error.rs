@@ -4,7 +4,9 @@
 //! *kept*, in which case it spreads later (PROTOCOL.md §6.3.2).
 
 use std::fmt;
+use std::sync::Arc;
 
+use chinwag::error::Malformed;
 use chinwag::select::SelectError;
 use chinwag::{Code, NodeId, Status};
 
@@ -272,6 +274,9 @@ pub enum ReadError {
     /// [`Store::catch_up`](crate::Store::catch_up).
     #[error("this replica is not a ready voter: wait until it is, or read from another one")]
     NotReady,
+    /// The value is not of the type that [`Keyspace::get_view`](crate::Keyspace::get_view) expects.
+    #[error("{0}")]
+    Malformed(#[source] Arc<Malformed>),
 }
 
 /// Writes a [`SelectError`] with the advice that fits a store.
