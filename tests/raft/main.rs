@@ -43,3 +43,4 @@ mod upstream;
 mod voter_changes;
 mod watchers;
 mod watching;
+mod witness;

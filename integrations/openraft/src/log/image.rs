@@ -6,7 +6,7 @@ use chinwag::Bytes;
 use chinwag_journal::{Memory, initialize};
 
 use super::executor::Executor;
-use super::tables::{self, Change, Mark, StoredSnapshot};
+use super::tables::{self, Change, Mark, Slot, StoredSnapshot};
 use super::{LogError, LogFault, RedbLog};
 
 impl RedbLog {
@@ -17,7 +17,7 @@ impl RedbLog {
         snapshot: StoredSnapshot,
     ) -> Result<Bytes, LogError> {
         let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
-        let changes: Vec<Change> = marks.chain(snapshot.parts()).collect();
+        let changes: Vec<Change> = marks.chain(snapshot.parts(Slot::Snapshot)).collect();
 
         let build = move || {
             let memory = Memory::default();

@@ -42,7 +42,7 @@ pub(crate) use self::offline::Files;
 use self::open_log::OpenLog;
 use self::originals::Originals;
 pub(crate) use self::storage::EntryLog;
-use self::tables::{Change, Database};
+use self::tables::{Change, Database, Slot};
 pub(crate) use self::tables::{Mark, StoredSnapshot};
 use crate::network::SyncFuture;
 
@@ -185,13 +185,29 @@ impl RedbLog {
     }
 
     pub(crate) async fn snapshot(&self) -> io::Result<Option<StoredSnapshot>> {
-        Ok(self.inner.read(0..0, |reader| reader.snapshot()).await?)
+        Ok(self.inner.read(0..0, |reader| reader.copy(Slot::Snapshot)).await?)
     }
 
     /// Replaces the saved snapshot, unless the saved one covers at least as many entries. Returns
     /// whether it was replaced.
     pub(crate) async fn save_snapshot(&self, snapshot: StoredSnapshot) -> io::Result<bool> {
-        Ok(self.inner.save_snapshot(snapshot).await?)
+        Ok(self.inner.save_copy(Slot::Snapshot, snapshot).await?)
+    }
+
+    /// Returns the index after the last entry of the witness with which the file was opened.
+    pub(crate) fn witness_end(&self) -> Option<u64> {
+        self.inner.witness_end
+    }
+
+    /// Returns the witness, unless the snapshot has passed it.
+    pub(crate) async fn witness(&self) -> io::Result<Option<StoredSnapshot>> {
+        Ok(self.inner.read(0..0, |reader| reader.copy(Slot::Witness)).await?)
+    }
+
+    /// Replaces the witness, unless the snapshot covers at least as many entries.
+    pub(crate) async fn save_witness(&self, witness: StoredSnapshot) -> io::Result<()> {
+        self.inner.save_copy(Slot::Witness, witness).await?;
+        Ok(())
     }
 
     /// Returns the entries with these indices as they are saved, without those that the log lacks.

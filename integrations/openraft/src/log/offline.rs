@@ -6,7 +6,7 @@ use chinwag::Bytes;
 use chinwag_journal::{Disk, Head, Permissions, RealDisk};
 
 use super::executor::Executor;
-use super::tables::{self, Change, Database, Mark, StoredSnapshot};
+use super::tables::{self, Change, Database, Mark, Slot, StoredSnapshot};
 use super::{HALF_LEN, LogError, LogFault, RedbLog};
 
 /// A file system.
@@ -62,7 +62,7 @@ impl Files {
         snapshot: StoredSnapshot,
     ) -> Result<(), LogError> {
         let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
-        let changes: Vec<Change> = marks.chain(snapshot.parts()).collect();
+        let changes: Vec<Change> = marks.chain(snapshot.parts(Slot::Snapshot)).collect();
         let source = match self {
             Self::Real { source } => source.clone(),
             #[cfg(feature = "sim")]

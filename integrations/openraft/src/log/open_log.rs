@@ -14,7 +14,7 @@ use tokio::sync::{Notify, OwnedMutexGuard, RwLock, oneshot};
 use super::error::{LogError, LogFault};
 use super::executor::Executor;
 use super::originals::Originals;
-use super::tables::{self, Change, Database, Mark, Reader, StoredSnapshot};
+use super::tables::{self, Change, Database, Mark, Reader, Slot, StoredSnapshot};
 use super::tail::Tail;
 
 /// The bytes of entries that may be queued for the disk before `append` waits.
@@ -39,8 +39,10 @@ pub(super) struct OpenLog {
     has_grown: Notify,
     /// Shared by the jobs that hold the database, for which [`OpenLog::close`] must wait.
     borrowers: Arc<RwLock<()>>,
-    /// The [`StoredSnapshot::end`] of the saved snapshot. It is locked while another one is saved.
+    /// The [`StoredSnapshot::end`] of the saved snapshot. It is locked while any copy is saved.
     snapshot_end: Arc<tokio::sync::Mutex<Option<u64>>>,
+    /// The [`StoredSnapshot::end`] of the witness that the file had when it was opened.
+    pub(super) witness_end: Option<u64>,
 }
 
 struct State {
@@ -99,7 +101,8 @@ impl OpenLog {
             removals: 0,
             sync_times: [Duration::ZERO; 2],
         };
-        let snapshot_end = reader.snapshot_end()?;
+        let snapshot_end = reader.end(Slot::Snapshot)?;
+        let witness_end = reader.end(Slot::Witness)?;
 
         Ok(Self {
             path,
@@ -109,6 +112,7 @@ impl OpenLog {
             has_grown: Notify::new(),
             borrowers: Arc::default(),
             snapshot_end: Arc::new(snapshot_end.into()),
+            witness_end,
         })
     }
 
@@ -208,11 +212,12 @@ impl OpenLog {
         self.executor.run(read).await.map_err(|error| self.error(LogFault::of_redb(error)))
     }
 
-    /// Saves `snapshot` with one transaction for each of its parts, so that entries wait for at
+    /// Saves `snapshot` in `slot` with one transaction for each part, so that entries wait for at
     /// most one part. Returns `false`, and saves nothing, if the saved snapshot is as recent: at a
     /// start, and when a later one was installed while this one was built.
-    pub(super) async fn save_snapshot(
+    pub(super) async fn save_copy(
         self: &Arc<Self>,
+        slot: Slot,
         snapshot: StoredSnapshot,
     ) -> Result<bool, LogError> {
         let mut saved_end = self.snapshot_end.clone().lock_owned().await;
@@ -221,7 +226,7 @@ impl OpenLog {
         }
 
         // All parts but the last bypass the queue.
-        let mut parts = Vec::from_iter(snapshot.parts());
+        let mut parts = Vec::from_iter(snapshot.parts(slot));
         if parts.len() > 1 {
             // A cancelled call may have queued its last part, which still needs the spare table.
             self.flush(None).await?;
@@ -234,7 +239,9 @@ impl OpenLog {
         for part in parts {
             self.write(part).await?;
         }
-        *saved_end = Some(snapshot.end);
+        if slot == Slot::Snapshot {
+            *saved_end = Some(snapshot.end);
+        }
         Ok(true)
     }
 

@@ -33,7 +33,7 @@ pub(super) const LAYOUT: Layout =
 /// A file that is only read.
 pub(super) const LAYOUT_OR_BACKUP: Layout = Layout { check: check_format, ..LAYOUT };
 
-/// The table that holds [`FORMAT_KEY`] and [`SNAPSHOT_END_KEY`].
+/// The table that holds [`FORMAT_KEY`], and the end of each [`Slot`].
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-raft");
 /// The entries by their index.
 pub(super) const ENTRIES: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("entries");
@@ -45,9 +45,37 @@ const SNAPSHOT: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("sna
 const SPARE: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("spare snapshot");
 /// The name of the old snapshot during that trade, within one transaction.
 const RETIRED: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("retired snapshot");
+/// The witness, laid out like [`SNAPSHOT`], and written through [`SPARE`] too. It may be missing.
+const WITNESS: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("v1.witness");
 
 const FORMAT_KEY: &str = "format";
 const SNAPSHOT_END_KEY: &str = "snapshot end";
+const WITNESS_END_KEY: &str = "v1.witness end";
+
+/// One of the two copies of the state that a log can hold.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Slot {
+    /// The copy that replaces the entries up to its end.
+    Snapshot,
+    /// The copy from the latest leave, which a replay of those entries must reproduce.
+    Witness,
+}
+
+impl Slot {
+    const fn table(self) -> TableDefinition<'static, u64, &'static [u8]> {
+        match self {
+            Self::Snapshot => SNAPSHOT,
+            Self::Witness => WITNESS,
+        }
+    }
+
+    const fn end_key(self) -> &'static str {
+        match self {
+            Self::Snapshot => SNAPSHOT_END_KEY,
+            Self::Witness => WITNESS_END_KEY,
+        }
+    }
+}
 
 /// The name of a single value that the log saves beside its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,8 +136,8 @@ pub(crate) struct StoredSnapshot {
 }
 
 impl StoredSnapshot {
-    /// Returns the changes that save this snapshot, in their order. There is at least one.
-    pub(super) fn parts(&self) -> impl Iterator<Item = Change> + use<> {
+    /// Returns the changes that save this copy in `slot`, in their order. There is at least one.
+    pub(super) fn parts(&self, slot: Slot) -> impl Iterator<Item = Change> + use<> {
         let end = self.end;
         let meta = self.meta.clone();
         let data = self.data.clone();
@@ -122,13 +150,14 @@ impl StoredSnapshot {
             let chunk = data.slice(chunk_start..chunk_end);
 
             let completes = if number == count { Some((end, meta.clone())) } else { None };
-            Change::SnapshotPart(SnapshotPart { key: number as u64, chunk, completes })
+            Change::SnapshotPart(SnapshotPart { slot, key: number as u64, chunk, completes })
         })
     }
 }
 
 /// One chunk of a snapshot's data, and its key in the table.
 pub(super) struct SnapshotPart {
+    slot: Slot,
     key: u64,
     chunk: Bytes,
     /// The snapshot's end and metadata, if this is the last chunk. It then replaces the saved one.
@@ -225,8 +254,8 @@ fn write_parts(writes: &WriteTransaction, changes: &[Change]) -> Result<(), redb
     Ok(())
 }
 
-/// Writes a chunk into the spare table, and makes that table the snapshot after the last chunk. The
-/// old snapshot becomes the spare table, because deleting it would read all its pages at once.
+/// Writes a chunk into the spare table, and makes that table the slot's after the last chunk. The
+/// old copy becomes the spare table, because deleting it would read all its pages at once.
 fn write_part(writes: &WriteTransaction, part: &SnapshotPart) -> Result<(), redb::Error> {
     let mut spare = writes.open_table(SPARE)?;
     spare.insert(part.key, &part.chunk[..])?;
@@ -237,10 +266,28 @@ fn write_part(writes: &WriteTransaction, part: &SnapshotPart) -> Result<(), redb
     spare.retain_in(part.key + 1.., |_, _| false)?;
     drop(spare);
 
-    for (from, to) in [(SNAPSHOT, RETIRED), (SPARE, SNAPSHOT), (RETIRED, SPARE)] {
+    // Opening the table creates it, if this is the first witness.
+    let table = part.slot.table();
+    writes.open_table(table)?;
+    for (from, to) in [(table, RETIRED), (SPARE, table), (RETIRED, SPARE)] {
         writes.rename_table(from, to)?;
     }
-    writes.open_table(HEAD)?.insert(SNAPSHOT_END_KEY, end)?;
+    writes.open_table(HEAD)?.insert(part.slot.end_key(), end)?;
+
+    if part.slot == Slot::Snapshot {
+        drop_passed_witness(writes, *end)?;
+    }
+    Ok(())
+}
+
+/// Deletes the witness unless it covers more entries than a snapshot with this end.
+fn drop_passed_witness(writes: &WriteTransaction, snapshot_end: u64) -> Result<(), redb::Error> {
+    let mut head = writes.open_table(HEAD)?;
+    let is_passed = head.get(WITNESS_END_KEY)?.is_some_and(|end| end.value() <= snapshot_end);
+    if is_passed {
+        head.remove(WITNESS_END_KEY)?;
+        writes.delete_table(WITNESS)?;
+    }
     Ok(())
 }
 
@@ -325,8 +372,12 @@ impl Reader {
         Ok(older.chain(newer))
     }
 
-    pub(super) fn snapshot_end(&self) -> Result<Option<u64>, redb::Error> {
-        Ok(self.tables.open_table(HEAD)?.get(SNAPSHOT_END_KEY)?.map(|end| end.value()))
+    /// Returns the [`StoredSnapshot::end`] of the copy in `slot`, if there is one. A witness that
+    /// the snapshot has passed counts as none: release 0.2.0 leaves it in the file.
+    pub(super) fn end(&self, slot: Slot) -> Result<Option<u64>, redb::Error> {
+        let end = self.tables.open_table(HEAD)?.get(slot.end_key())?.map(|end| end.value());
+        let is_passed = slot == Slot::Witness && end <= self.end(Slot::Snapshot)?;
+        Ok(if is_passed { None } else { end })
     }
 
     /// Returns the [`StoredSnapshot::meta`] of the snapshot, and reads none of its data.
@@ -335,9 +386,9 @@ impl Reader {
         Ok(table.get(0)?.map(|meta| Bytes::copy_from_slice(meta.value())))
     }
 
-    pub(super) fn snapshot(&self) -> Result<Option<StoredSnapshot>, redb::Error> {
-        let Some(end) = self.snapshot_end()? else { return Ok(None) };
-        let table = self.tables.open_table(SNAPSHOT)?;
+    pub(super) fn copy(&self, slot: Slot) -> Result<Option<StoredSnapshot>, redb::Error> {
+        let Some(end) = self.end(slot)? else { return Ok(None) };
+        let table = self.tables.open_table(slot.table())?;
 
         let mut meta = Vec::new();
         let mut data = Vec::new();

@@ -106,6 +106,21 @@ impl<S: StateMachine> Machine<S> {
         SnapshotBuilder { copy, meta: self.applied.clone(), log, codec: self.codec, replica }
     }
 
+    /// Replaces the state by a snapshot or a witness from the log.
+    pub(crate) async fn restore_saved(&mut self, saved: StoredSnapshot) -> io::Result<()> {
+        self.restore(decode(saved.meta)?, saved.data).await
+    }
+
+    /// Replaces the state by the encoded copy `data`, which `meta` describes.
+    async fn restore(&mut self, meta: SnapshotMetaOf<Types<S>>, data: Bytes) -> io::Result<()> {
+        let codec = self.codec;
+        let copy = self.log.unblock(move || codec.decode_saved(data)).await?;
+
+        caught("restore", || self.state.restore(copy))?;
+        self.applied = meta;
+        Ok(())
+    }
+
     /// Returns the whole entry for `given`, which a replica gets as a blank one if it is long. A
     /// replica also gets its size in the log, which is alike on all replicas. `ahead` keeps the
     /// saved entries for the rest of one batch.
@@ -177,7 +192,8 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
             };
             self.applied.last_log_id = Some(entry.log_id);
 
-            if let Some(replica) = &self.replica {
+            if let Some(replica) = self.replica.clone() {
+                replica.witness.check(self, &replica.log, entry.log_id.index).await?;
                 if output.is_some() {
                     replica.changes.note();
                 }
@@ -220,12 +236,7 @@ impl<S: StateMachine> RaftStateMachine<Types<S>> for Machine<S> {
         meta: &SnapshotMetaOf<Types<S>>,
         data: Bytes,
     ) -> io::Result<()> {
-        let bytes = data.clone();
-        let codec = self.codec;
-        let copy = self.log.unblock(move || codec.decode_saved(bytes)).await?;
-
-        caught("restore", || self.state.restore(copy))?;
-        self.applied = meta.clone();
+        self.restore(meta.clone(), data.clone()).await?;
         self.due = None;
         if let Some(replica) = &self.replica {
             replica.snapshots.restored();

@@ -41,6 +41,21 @@ pub enum ReplicaError {
         /// The name of the node's cluster.
         own: String,
     },
+    /// This program replays the log to another state than the replica had when it last left or was
+    /// stopped. The file has kept its contents. See "Changing the program" in `docs/raft.md`.
+    #[error(
+        "this program does not replay the log to the state that was saved at entry {index} \
+         ({why}): `apply` or a type has changed, or the state has local data; keep the file, and \
+         either run the old program, or stop all replicas, make a new group of one file with \
+         `Replicated::recover`, and start the other replicas empty"
+    )]
+    #[non_exhaustive]
+    OtherProgram {
+        /// The index of the last entry in the saved state.
+        index: u64,
+        /// The result of comparing the two states.
+        why: String,
+    },
     /// The log has failed, a value in it does not decode, or the state machine has panicked. Open
     /// the log and start the replica again when the cause is gone.
     #[error("the replica has failed: {0}")]

@@ -36,8 +36,10 @@ use serde::de::DeserializeOwned;
 /// release that has stopped sending it, with `#[serde(skip_serializing)]`. Before that, all
 /// replicas need its `#[serde(default)]`.
 ///
-/// A replica does not check its own log or a snapshot. To keep an old program from replaying a
-/// newer log after a rollback, mark the types with `#[serde(deny_unknown_fields)]`.
+/// A leave saves the state, and the next start [fails](crate::ReplicaError::OtherProgram) if the
+/// program replays the log to another one. So a snapshot must hold no local data. A killed process
+/// saves nothing: to keep an old program from replaying its newer log after a rollback, mark the
+/// commands with `#[serde(deny_unknown_fields)]`.
 ///
 /// Mark a `Vec<u8>` with `#[serde(with = "serde_bytes")]`. Otherwise serde handles it byte by byte,
 /// which is several times slower.

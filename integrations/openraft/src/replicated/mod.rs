@@ -230,8 +230,9 @@ impl<S: StateMachine> Replicated<S> {
         self.router.report(self.timeout).await
     }
 
-    /// Hands the leadership over if this node has it, stops its replica, and closes its log. The
-    /// node stays a voter, and the handle goes on as a [client](Self::client).
+    /// Hands the leadership over if this node has it, stops its replica, and closes its log. Like
+    /// a leave, it first saves the state as a witness for the next start. The node stays a voter,
+    /// and the handle goes on as a [client](Self::client).
     ///
     /// A shard then no longer counts for the node's readiness and health, even if it had failed.
     /// The group without a number keeps the node unready until it is started again.

@@ -9,6 +9,7 @@ mod identity;
 mod owner;
 mod recovery;
 mod rivals;
+pub(super) mod witness;
 
 pub(super) use self::admission::{Admission, Applicant, is_left_out};
 pub(super) use self::backup::backup;

@@ -142,7 +142,11 @@ impl<S: StateMachine> Replicated<S> {
     /// [backup](Self::backup) or the log of a stopped replica, and is not changed. `state` is the
     /// state before the first command. It needs no node.
     ///
-    /// It applies every entry of `from`, committed or not, and returns where they end. It writes
+    /// It begins with the latest state in `from`: its snapshot, or the witness that its last leave
+    /// has saved. So a changed program can take over a file that it
+    /// [cannot start on](crate::ReplicaError::OtherProgram).
+    ///
+    /// It applies every later entry, committed or not, and returns where they end. It writes
     /// the result to the new file `to`, as the log of a group whose only voter is `node`. Writes
     /// that `from` lacks are lost. The group gets a new id, so it never mixes with the old one.
     ///
@@ -269,14 +273,16 @@ fn source_error(error: LogError) -> BackupError {
     BackupError::BadSource { path: error.path, why }
 }
 
-/// Restores the snapshot of `log` into `state`, and applies all later entries.
+/// Restores the witness of `log` into `state`, or else its snapshot, and applies all later entries.
 async fn replay(shell: &Shell, state: AnyMachine, log: RedbLog) -> io::Result<Machine<AnyMachine>> {
     let mut machine = Machine::with_codec(state, log.clone(), shell.snapshots);
-    let mut log = EntryLog::<AnyTypes>::new(log, shell.entries);
-    if let Some(snapshot) = machine.get_current_snapshot().await? {
-        machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
+    if let Some(witness) = log.witness().await? {
+        machine.restore_saved(witness).await?;
+    } else if let Some(snapshot) = log.snapshot().await? {
+        machine.restore_saved(snapshot).await?;
     }
 
+    let mut log = EntryLog::<AnyTypes>::new(log, shell.entries);
     loop {
         let (last_applied, _) = machine.applied_state().await?;
         let next = last_applied.next_index();

@@ -27,7 +27,7 @@ use crate::replicated::TARGET;
 use crate::replicated::bridge::machine_of;
 use crate::replicated::handle::Operator;
 use crate::replicated::history::{
-    Admission, Applicant, Owner, cluster_name, first_term, is_left_out, is_other_kind,
+    Admission, Applicant, Owner, cluster_name, first_term, is_left_out, is_other_kind, witness,
 };
 use crate::replicated::leadership::{GroupMetrics, Monitor, drive};
 use crate::replicated::name::GroupName;
@@ -121,9 +121,12 @@ impl Life {
             if let Some(member) = self.replica.member.get() {
                 member.withdraw().await;
             }
+            witness::save_at_stop(&self.node, &self.replica).await;
             Err(ReplicaError::Stopped)
         };
-        let Err(end) = or(stop, self.serve(state, config, series)).await;
+        let leave = async { witness::save_at_leave(&self.node, &self.replica).await };
+        let Err(end) = or(or(stop, leave), self.serve(state, config, series)).await;
+        let end = self.replica.shared.witness.explain(end);
 
         if !matches!(end, ReplicaError::Stopped) {
             let end = chinwag::extension::printable(&end.to_string());

@@ -18,6 +18,7 @@ use super::ignored_fields::Refusals;
 use crate::log::{EntryLog, Mark};
 use crate::network::{Borrowed, BoxFuture, Header, LogEnd, Sender};
 use crate::replicated::gate::{Gate, Limit};
+use crate::replicated::history::witness::Witness;
 use crate::replicated::history::{Claim, Founders, Identity, Rivals};
 use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
 use crate::replicated::name::GroupName;
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) applied: Applied,
     pub(crate) queries: Queries,
     pub(crate) snapshots: Snapshots,
+    pub(crate) witness: Witness,
     pub(crate) changes: Arc<Changes>,
     pub(crate) metrics: Metrics,
     pub(crate) refusals: Refusals,
@@ -78,6 +80,7 @@ impl Shared {
             applied: Applied::default(),
             queries: Queries::default(),
             snapshots: Snapshots::new(settings.snapshot_every),
+            witness: Witness::default(),
             changes: Arc::default(),
             metrics,
             refusals: Refusals::default(),

@@ -14,7 +14,7 @@ use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Notify;
 
-use super::digest;
+use super::digest::digest;
 use super::schedule::Schedule;
 use crate::network::Header;
 use crate::replicated::TARGET;
@@ -42,7 +42,7 @@ pub(crate) struct Summary {
 impl Summary {
     /// Summarises data that the codec has decoded. It reads all bytes.
     pub(crate) fn of(data: &[u8]) -> Self {
-        Self { len: data.len(), hash: digest::digest(data) }
+        Self { len: data.len(), hash: digest(data) }
     }
 }
 
