@@ -26,6 +26,7 @@ mod lone_voter;
 mod looking;
 mod lost_site;
 mod mutants;
+mod old_copies;
 mod on_disk;
 mod operator;
 mod oracle;

@@ -27,6 +27,7 @@
 //!
 //! - It loses one disk or host at a time, while no voter is stopped for good.
 //! - It empties no store's only disk, and replaces a host only while the others are a majority.
+//! - It restores one volume at a time, once the store has purged since the snapshot.
 //! - It gives all disks new ids only while no link or host fails.
 //! - It loses a majority only when all replicas have all writes.
 //!
@@ -48,6 +49,7 @@ mod changes;
 mod deaths;
 mod excuses;
 mod faults;
+mod restoring;
 mod setups;
 mod sickness;
 mod sites;
@@ -104,6 +106,8 @@ enum Size {
     Wan,
     /// The operator cuts off a new replica that takes writes, whenever it can.
     NewWriters,
+    /// The operator restores one old volume in each episode.
+    OldVolumes,
     /// The first episode is one step beside sick voters, which stay so until it is judged. In some
     /// runs, any change follows, with a passing sickness among its faults.
     Sick,
@@ -184,6 +188,7 @@ impl Operator {
             Size::TwoSites => &[Change::StopSite],
             Size::Wan => &[Change::RepeatedDeaths, Change::ReplaceHost, Change::RestartAll],
             Size::NewWriters => &[Change::InterruptedJoin],
+            Size::OldVolumes => &[Change::RestoreVolume],
             Size::Usual | Size::Small | Size::Sick => &[],
         };
         let preferred = preferred.iter().copied().find(|it| changes.contains(it));
@@ -515,4 +520,16 @@ fn new_replicas_that_write_while_they_are_cut_off_undo_no_delete() {
     check_cases(0..1, &cases, |world, setup| async move { run(&world, setup, met).await });
     let met = met.lock().expect("whole");
     assert!(met.judged > 0, "{met:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn restoring_one_old_volume_undoes_no_delete_and_hides_no_write() {
+    let cases = setups(Size::OldVolumes);
+    let met = &Mutex::default();
+    check_cases(seeds!(quick: 1, whole: 3), &cases, |world, setup| async move {
+        run(&world, setup, met).await;
+    });
+    let met = met.lock().expect("whole");
+    assert!(met.judged > 0 && met.changes.contains(&Change::RestoreVolume), "{met:?}");
 }

@@ -14,6 +14,7 @@ use chinwag_tests::failing::{DiskFault, Failing, failing};
 use chinwag_tests::seeds;
 
 use super::cluster::{Disk, Disks, Stores, alike_within, open_disk, quick};
+use super::old_copies::{self, OldVolume};
 use super::oracle::{Past, UserLog};
 use super::rewriting::{self, Rewrites};
 
@@ -112,6 +113,8 @@ pub(crate) struct Scene<S> {
     pub(crate) open: fn(Disk) -> S,
     /// Whether the first hosts that come back do so with an empty disk.
     pub(crate) loses_disks: bool,
+    /// Whether a drawn host restarts once on an old copy of its disk.
+    pub(crate) restores_volume: bool,
     /// Selects the documents that must be equal on all replicas in the end.
     pub(crate) looked_at: fn(&Document) -> bool,
     /// Whether replicas that are away for some seconds, or leave, are forgotten (PROTOCOL.md
@@ -125,7 +128,15 @@ impl<S> Scene<S> {
     /// Returns a scene in which no disk is lost and no replica is forgotten.
     pub(crate) fn new(trouble: fn(&World), open: fn(Disk) -> S) -> Self {
         let looked_at = |_: &Document| true;
-        Self { trouble, open, loses_disks: false, looked_at, forgets: false, rewrites: true }
+        Self {
+            trouble,
+            open,
+            loses_disks: false,
+            restores_volume: false,
+            looked_at,
+            forgets: false,
+            rewrites: true,
+        }
     }
 }
 
@@ -160,11 +171,13 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     world: &World,
     scene: Scene<S>,
 ) -> Met {
-    let Scene { trouble, open, loses_disks, looked_at, forgets, rewrites } = scene;
+    let Scene { trouble, open, loses_disks, restores_volume, looked_at, forgets, rewrites } = scene;
     let (disks, losers) = (Disks::default(), Arc::new(Mutex::new(BTreeSet::new())));
     let starts = Mutex::new(BTreeMap::new());
     let called_back = Arc::new(AtomicU64::new(0));
     let (opened, lost, calls) = (disks.clone(), losers.clone(), called_back.clone());
+    let old_volume = OldVolume::default();
+    let restored = old_volume.clone();
     let boot = move |node: &Node| {
         let mut starts = starts.lock().expect("whole");
         let count = starts.entry(node.id()).or_insert(0);
@@ -174,12 +187,18 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
             opened.lose(node.id());
             lost.insert(node.id());
         }
+        if restored.mount(&opened, node.id()) {
+            lost.insert(node.id());
+        }
         let mut disk = open_disk(opened.of(node.id()), node);
         disk.hooks.called_back = Some(calls.clone());
         open(disk)
     };
     let configure = if forgets { forgetful } else { quick };
     let stores = Stores::start(world, HOSTS, boot, configure).await;
+    if restores_volume {
+        old_volume.prepare(world, &disks, &stores, HOSTS).await;
+    }
     trouble(world);
     let user_log = Arc::new(Mutex::new(UserLog::default()));
     let rewritten = Arc::new(Rewrites::default());
@@ -197,6 +216,9 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     let hosts: Vec<usize> = (0..HOSTS).filter(up).collect();
     let mut held = alike_within(world, &disks, &hosts, secs(60), looked_at).await;
     held.retain(|(keyspace, _), _| keyspace != rewriting::KEYSPACE);
+    let mut revived = held.extract_if(.., |(keyspace, _), _| keyspace == old_copies::KEYSPACE);
+    assert!(revived.all(|(_, document)| document.is_tombstone()), "a deleted key returns");
+    drop(revived);
     rewritten.assert_none_undone();
     let losers = losers.lock().expect("whole").clone();
     // A host that is still down excuses the loss of the writes that only it holds.
@@ -226,7 +248,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
         met.forgotten += stats.forgotten;
         met.dropped += stats.dropped;
         assert_eq!(stats.refused, 0, "nobody talks nonsense: {stats:?}");
-        assert!(forgets || stats.dropped == 0, "nobody is forgotten: {stats:?}");
+        assert!(forgets || restores_volume || stats.dropped == 0, "nobody is forgotten: {stats:?}");
     }
     met
 }
@@ -317,6 +339,16 @@ fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
     let (purged, forgotten, dropped) = all.into_inner().expect("whole");
     println!("purged {purged}, refused as forgotten {forgotten}, dropped {dropped}");
     assert!(purged > 0, "no purge has come about");
+}
+
+/// PROTOCOL.md §6.5.9.
+#[test]
+#[ignore = "slow"]
+fn no_deleted_key_returns_when_one_old_volume_is_restored() {
+    check(seeds!(quick: 1, whole: 4), |world| async move {
+        let scene = Scene { restores_volume: true, ..Scene::new(swarm, |disk| disk) };
+        users_write_and_things_go_wrong(&world, scene).await;
+    });
 }
 
 /// Makes a disk fail in about a quarter of the seconds from the 10th to the 30th after its start.

@@ -41,9 +41,12 @@ pub(super) enum Change {
     /// The replicas of a site leave in turn. After tombstones could have been purged, they return
     /// or are forgotten.
     StopSite,
+    /// A replica restarts on a copy of its disk from before a purge.
+    RestoreVolume,
 }
 
 impl Change {
+    /// The number of changes that a usual run draws from.
     pub(super) const KINDS: usize = 15;
 
     /// Returns whether the change starts replicas that have no data.
@@ -72,6 +75,7 @@ impl Operator {
             (Change::StartApart, count <= REPLICAS_MAX && unused >= 4),
             (Change::StartApart, count <= 4 && unused >= 4),
             (Change::ScaleIn, count > 3),
+            (Change::RestoreVolume, self.size == Size::OldVolumes),
             (Change::Retire, count > self.fewest),
             (Change::Forget, count > self.fewest),
             (Change::LoseMajority, count >= 2 * self.fewest),
@@ -126,6 +130,7 @@ impl Operator {
             }
             Change::LongAbsence => self.stop_for_long(end).await,
             Change::StopSite => self.stop_site().await,
+            Change::RestoreVolume => self.restore_volume(self.some(1)[0], end).await,
         }
     }
 
@@ -428,7 +433,7 @@ impl Operator {
     }
 
     /// Returns whether no replica counts a voter that is stopped for good.
-    fn is_whole(&self) -> bool {
+    pub(super) fn is_whole(&self) -> bool {
         let mut stores = (0..HOSTS).filter_map(|host| self.deployment.running(host));
         stores.all(|store| store.missing().iter().all(|it| self.is_replica(*it)))
     }

@@ -36,6 +36,7 @@ fn replicas(size: Size) -> Vec<Case<u32>> {
         Size::Sick => in_turn("replicas", [3, 5, 3, 5, 4]),
         Size::TwoSites => in_turn("replicas", [4]),
         Size::NewWriters => in_turn("replicas", [3]),
+        Size::OldVolumes => in_turn("replicas", [3, 4, 3, 5]),
         Size::Wan => in_turn("replicas", [3, 3, 3, 3, 3, 3, 5, 5, 5]),
     }
 }

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use chinwag::client::Headers;
-use chinwag::{NodeId, Status};
+use chinwag::{NodeId, Status, Timestamp};
 
 use super::{Failure, Replica, members};
 use crate::roster::Roster;
@@ -27,6 +27,7 @@ impl Replica {
     ) -> Result<T, Failure> {
         let mut amendment = self.standing.begin_amendment().await;
         let result = change(&mut amendment.after);
+        amendment.after.raise_horizons(&self.standing.compared_at());
         if amendment.after == *amendment.before {
             return Ok(result);
         }
@@ -37,7 +38,7 @@ impl Replica {
         Ok(result)
     }
 
-    /// Logs a new roster, a roster that may lack writes, and the end of joining.
+    /// Logs a new roster, a roster that may lack writes, an old copy, and the end of joining.
     fn log_changes(&self, before: &State, after: &State) {
         let local = self.me;
         let roster = after.roster();
@@ -52,6 +53,14 @@ impl Replica {
                 %local,
                 "this roster was made without a majority of the last one: writes that only the \
                  missing replicas hold are lost until they return",
+            );
+        }
+        if before.is_voting() && after.is_seated() && !after.ledger.is_cleansed() {
+            tracing::warn!(
+                target: "chinwag::store",
+                %local,
+                "this replica's storage is an old copy, or has missed a purge; it drops the deleted \
+                 keys, and votes again once it has caught up",
             );
         }
         if before.join.is_joining && !after.join.is_joining {
@@ -75,6 +84,30 @@ impl Replica {
                 self.standing.census_of(&node, state, |census| census.reviewed(wall, &leavers));
         });
         reviewed.await
+    }
+
+    /// Confirms a purge as [`State::handle_confirm`] does, and counts that in the same save.
+    pub(crate) async fn confirm(
+        &self,
+        janitor: &Badge,
+        horizon: Timestamp,
+    ) -> Result<bool, Failure> {
+        let confirmed = self.amend(|state| {
+            let is_confirmed = state.handle_confirm(janitor, horizon);
+            if is_confirmed {
+                self.count_confirmation(state);
+            }
+            is_confirmed
+        });
+        confirmed.await
+    }
+
+    /// Raises the generation in `state`, which is then later than that of any copy of the storage
+    /// without the confirmed tombstones (PROTOCOL.md §6.5.9).
+    pub(crate) fn count_confirmation(&self, state: &mut State) {
+        let Ok(node) = self.node() else { return };
+        state.ledger.cleansed =
+            self.standing.census_of(&node, state, |census| census.next_generation());
     }
 
     /// Adopts a roster if it is newer than the saved one (PROTOCOL.md §6.8.1).

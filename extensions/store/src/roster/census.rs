@@ -15,7 +15,6 @@ use super::ledger::Statement;
 use super::state::State;
 use super::{Roster, Voter};
 use crate::model::config::Config;
-use crate::model::limits::GENERATION_MAX;
 
 /// A read-only snapshot of a replica's saved state and of the other live replicas.
 ///
@@ -315,9 +314,8 @@ impl<'a> Census<'a> {
 
         if self.votes(peer) {
             // The peer's next missed purge must get a generation above the one that it has cleaned
-            // up after. The cap leaves half of all generations free, whatever the peer reports.
-            let generation = &mut state.ledger.entry(peer.id).absence.generation;
-            *generation = statement.cleansed.min(GENERATION_MAX / 2).max(*generation);
+            // up after.
+            state.note_generation(peer.id, statement.cleansed);
         }
 
         if peer.badge().is_some_and(|badge| badge.is_intact) {

@@ -120,7 +120,8 @@ impl Census<'_> {
         Some(Roster::new(number, Origin::UPGRADED, voters))
     }
 
-    /// Makes the local voter join again if an old store has purged without it.
+    /// Makes the local voter join again if it is an old copy, or an old store has purged without
+    /// it.
     pub(super) fn review_own_absence(&self, state: &mut State) {
         // A replica without a seat is joining, and the voters clear its absence when they add it.
         if !state.is_seated() {

@@ -28,6 +28,7 @@ pub(crate) struct Ledger {
     /// The purges that this replica has missed, as other replicas report them.
     pub(crate) own: Absence,
     /// The generation of `own` up to which this replica has cleaned up after its missed purges.
+    /// Each purge that it confirms raises it too (PROTOCOL.md §6.5.9).
     pub(crate) cleansed: u64,
     /// The stamp up to which tombstones may have been purged. New local writes get later
     /// timestamps.

@@ -23,6 +23,7 @@ pub(crate) mod join;
 pub(crate) mod keepers;
 pub(crate) mod keeping;
 pub(crate) mod ledger;
+pub(crate) mod old_copy;
 pub(crate) mod receipts;
 mod release;
 mod remedies;

@@ -21,6 +21,7 @@ use crate::replica::documents::index::Listed;
 use crate::replica::wire::{self, ArchivedCompared, ArchivedRootsReply, Compare, Invalid};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{Badge, Phase};
+use crate::roster::keepers::KeeperId;
 use crate::roster::ledger::Statement;
 use crate::roster::state::State;
 use crate::roster::{RosterId, StorageId};
@@ -149,6 +150,7 @@ impl<'a> Exchange<'a> {
     ) -> Result<Tick, Status> {
         let begun = shared.readiness.evidence().tick();
         let replica = &shared.replica;
+        let began_at = Timestamp::at(replica.node()?.now().wall);
         let timeout = shared.config.timeout;
         let client = replica.node()?.client::<StoreService>(peer).timeout(timeout);
 
@@ -190,11 +192,39 @@ impl<'a> Exchange<'a> {
 
         // A hand-over fetches nothing, so it does not show that this replica has caught up.
         if is_voter && !is_handing_over {
+            if begun == exchange.begun {
+                exchange.note_complete(&state, &theirs, began_at).await?;
+            }
             shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
             shared.readiness.note_copied();
             replica.standing.stir();
         }
         Ok(begun)
+    }
+
+    /// Records that the replica has had every document which the peer held at the time `began_at`
+    /// (PROTOCOL.md §6.5.9). That does not hold after a resumed walk.
+    async fn note_complete(
+        &self,
+        before: &State,
+        theirs: &Statement,
+        began_at: Timestamp,
+    ) -> Result<(), Failure> {
+        let standing = &self.replica.standing;
+        let roster = before.roster();
+        standing.compared_at().retain(|voter, _| roster.seats(voter.id, voter.storage));
+        let peer = KeeperId { id: self.peer, storage: self.terms.storage };
+        standing.compared_at().insert(peer, began_at);
+
+        if !before.join.is_joining {
+            return Ok(());
+        }
+        let inherited = self.replica.amend(|state| {
+            if state.roster().id() == roster.id() {
+                let _closed = standing.census(|census| census.inherit_absences(state, theirs));
+            }
+        });
+        inherited.await
     }
 
     /// Cleans up after missed purges: adopts the peer's floor, up to which tombstones may have been
@@ -208,10 +238,11 @@ impl<'a> Exchange<'a> {
     ) -> Result<(), Status> {
         let replica = self.replica;
 
-        // In an old store, the peer may have missed the same purges as this replica. It
-        // then reports fewer of them than most voters, so a later exchange must cleanse.
+        // The peer may have missed the same purges as this replica. It then reports fewer of them
+        // than most voters, so a later exchange must cleanse.
         let agreed = replica.standing.census(|census| census.own_absence())?;
-        if theirs.absence(replica.me).generation < agreed.generation {
+        let absence = theirs.absence(replica.me);
+        if agreed.generation > absence.generation.max(state.ledger.cleansed) {
             // The other voters' ledgers may instead be from before this replica was seated, so
             // fetch them again.
             let until = replica.node()?.now().mono + replica.config.timeout;
@@ -220,21 +251,31 @@ impl<'a> Exchange<'a> {
             return Ok(());
         }
 
+        // An old copy has kept its seat, so it loses no write that the peer has never had.
+        let is_old_copy = !state.ledger.is_cleansed() && state.is_accused_by(theirs);
+        let horizon = if is_old_copy { absence.horizon } else { theirs.floor };
+
         replica.raise_floor(theirs.floor).await?;
-        if theirs.floor > Timestamp::default() && !replica.standing.state().is_intact() {
+        if horizon > Timestamp::default() && !replica.standing.state().is_intact() {
             // This walk drops the surplus. The caller's walk then uses the original terms.
-            let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(theirs.floor));
+            let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(horizon));
             let walked = self.keyspaces(roots).await;
-            self.report_loss();
+            if !is_old_copy {
+                self.report_loss();
+            }
             walked?;
             self.terms.surplus = surplus;
         }
 
         let generation = state.ledger.own.generation;
-        replica
-            .amend(|state| state.ledger.cleansed = state.ledger.cleansed.max(generation))
-            .await?;
-        self.shared.readiness.note_cleansed(state.roster().id());
+        // An old copy saves this only when it votes, so that it still knows what it is if it
+        // restarts before.
+        if !is_old_copy {
+            replica
+                .amend(|state| state.ledger.cleansed = state.ledger.cleansed.max(generation))
+                .await?;
+        }
+        self.shared.readiness.note_cleansed(state.roster().id(), generation);
         Ok(())
     }
 

@@ -10,11 +10,12 @@ use futures_util::future::join_all;
 
 use crate::model::document::Version;
 use crate::model::key::Key;
-use crate::replica::wire::{ArchivedTicket, Confirm, Named, Purge, ReadTurn};
+use crate::replica::wire::{ArchivedTicket, Confirm, Freshness, Named, Purge, ReadTurn};
 use crate::replica::{Failure, Replica};
 use crate::roster::badge::{Badge, CatchUp};
 use crate::roster::census::Census;
 use crate::roster::keepers::KeeperId;
+use crate::roster::old_copy::Confirmations;
 use crate::roster::state::State;
 use crate::sync::peers;
 use crate::sync::service::StoreService;
@@ -172,12 +173,13 @@ impl Janitor {
 
         // This replica confirms like every other voter: it holds the tombstones durably, and its
         // later messages get later turns.
-        let is_confirmed =
-            replica.amend(|state| state.handle_confirm(&badge, horizon)).await.ok()?;
+        let is_confirmed = replica.confirm(&badge, horizon).await.ok()?;
         if !is_confirmed {
             return None;
         }
         turns.insert(me, replica.standing.turn().ok()?);
+        let mut confirmations = Confirmations::new(state.roster().id());
+        confirmations.add(me, replica.standing.state().ledger.cleansed);
 
         let origin = replica.standing.freshness(None).ok()?;
         let message = Confirm {
@@ -188,17 +190,20 @@ impl Janitor {
         };
         let others = || voters.iter().copied().filter(|id| *id != me);
         let confirmed = join_all(others().map(|id| self.confirm(id, &message, state))).await;
-        for (id, turn) in others().zip(confirmed) {
-            turns.insert(id, turn?);
+        for (id, freshness) in others().zip(confirmed) {
+            let Freshness { turn, cleansed, .. } = freshness?;
+            turns.insert(id, turn);
+            confirmations.add(id, cleansed);
         }
 
-        self.forget(keyspace, tombstones, &turns, others().collect()).await
+        replica.amend(|state| state.handle_confirmations(&confirmations)).await.ok()?;
+        self.forget(keyspace, tombstones, &turns, &confirmations, others().collect()).await
     }
 
     /// Asks the voter `node` to confirm the tombstones, retrying once if the request was stale.
-    /// Returns the voter's turn (message sequence number) if it confirmed under the roster of
-    /// `state`.
-    async fn confirm(&self, node: NodeId, message: &Confirm, state: &State) -> Option<ReadTurn> {
+    /// Returns the voter's turn (message sequence number) and generation if it confirmed under the
+    /// roster of `state`.
+    async fn confirm(&self, node: NodeId, message: &Confirm, state: &State) -> Option<Freshness> {
         let client = self.replica.node().ok()?.client::<StoreService>(node);
         let config = &self.replica.config;
         let client = client.timeout(config.timeout);
@@ -215,7 +220,7 @@ impl Janitor {
 
         let badge = Badge::of(&reply.headers).ok()?;
         let counts = badge.votes_in(state.roster(), node);
-        if counts && reply.body.is_held { Some(reply.body.origin.turn.of_sender()) } else { None }
+        if counts && reply.body.is_held { reply.body.origin.check().ok() } else { None }
     }
 
     /// Tells the voters `others` to remove the `tombstones`, and then removes them locally.
@@ -226,6 +231,7 @@ impl Janitor {
         keyspace: &str,
         tombstones: &[(Key, Version)],
         turns: &Turns,
+        confirmations: &Confirmations,
         others: Vec<NodeId>,
     ) -> Option<()> {
         let message = Purge {
@@ -234,11 +240,15 @@ impl Janitor {
             turns: turns.iter().map(|(node, turn)| (node.get(), (*turn).into())).collect(),
         };
 
+        let header = &confirmations.to_header();
         let node = self.replica.node().ok()?;
         let notified = join_all(others.into_iter().map(|other| {
             let client = node.client::<StoreService>(other).timeout(self.replica.config.timeout);
             let message = &message;
-            async move { client.call(message).await }
+            async move {
+                let request = client.request::<Purge>(message);
+                request.header(Confirmations::HEADER, header).map_err(peers::unsent)?.send().await
+            }
         }));
         let are_notified = notified.await.iter().all(Result::is_ok);
 

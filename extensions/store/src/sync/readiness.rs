@@ -20,8 +20,8 @@ pub(crate) struct Readiness {
     survey: Arc<Survey>,
     evidence: Mutex<Evidence>,
     /// The roster under which the replica has dropped the documents that were purged in its
-    /// absence.
-    cleansed: Mutex<Option<RosterId>>,
+    /// absence, and the generation of that absence.
+    cleansed: Mutex<Option<(RosterId, u64)>>,
     /// Whether the replica is known to have copied the store.
     has_copied: AtomicBool,
 }
@@ -44,9 +44,9 @@ impl Readiness {
 
     /// Records that the replica has dropped its outdated documents under `roster`. Earlier
     /// exchanges no longer count, because documents that they brought may have been dropped too.
-    pub(crate) fn note_cleansed(&self, roster: RosterId) {
+    pub(crate) fn note_cleansed(&self, roster: RosterId, generation: u64) {
         self.evidence().discard_comparisons();
-        *lock(&self.cleansed) = Some(roster);
+        *lock(&self.cleansed) = Some((roster, generation));
     }
 
     /// Records that the replica has copied the documents of a voter.
@@ -83,8 +83,9 @@ impl Readiness {
         if !state.join.is_joining || !state.is_seated() {
             return false;
         }
-        let is_done = *lock(&self.cleansed) == Some(state.roster().id());
-        !(is_done && state.ledger.is_cleansed())
+        let Some((roster, generation)) = *lock(&self.cleansed) else { return true };
+        let generation = generation.max(state.ledger.cleansed);
+        roster != state.roster().id() || generation < state.ledger.own.generation
     }
 
     /// Returns the live voters with which the replica still needs an exchange in order to join, to
@@ -144,7 +145,9 @@ impl Readiness {
 
         let is_settled = self.survey.is_settled().unwrap_or_default();
         let is_ready = |census: &Census<'_>| {
-            census.has_caught_up(&self.compared(census.state)) || (is_settled && census.is_alone())
+            let has_caught_up =
+                census.has_caught_up(&self.compared(census.state)) && !census.may_be_old_copy();
+            has_caught_up || (is_settled && census.is_alone())
         };
         if self.replica.standing.census(is_ready).unwrap_or_default() {
             self.replica.set_ready();
@@ -188,7 +191,9 @@ impl Readiness {
         self.replica.standing.census_of(&node, state, |census| {
             let compared = self.compared(state);
             let may_skip = census.may_vote_beside(&compared, sick) && census.is_vetted(vetting);
-            !compared.is_empty() && (census.may_vote(&compared) || may_skip)
+            !compared.is_empty()
+                && (census.may_vote(&compared) || may_skip)
+                && !census.lacks_forgotten_writes(&compared)
         })
     }
 

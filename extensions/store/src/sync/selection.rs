@@ -242,6 +242,36 @@ impl Plan {
         }
         Err(Status::new(Code::AppError, DOES_NOT_COUNT))
     }
+
+    /// Checks that a read at a quorum level relies on no old copy that has yet to notice what it
+    /// is: neither `peer`, which has answered with this `generation`, nor the local replica
+    /// (PROTOCOL.md §6.5.9).
+    pub(crate) async fn check_age(
+        &self,
+        replica: &Arc<Replica>,
+        (peer, badge): (NodeId, Badge),
+        generation: u64,
+        until: Instant,
+    ) -> Result<(), Status> {
+        if self.counted == Counted::Copies {
+            return Ok(());
+        }
+
+        let standing = &replica.standing;
+        let is_starting = self.state.is_voting() && !standing.is_ready();
+        let is_unheard =
+            |census: &Census<'_>| census.peer(peer).is_some_and(|peer| peer.statement().is_none());
+        if is_starting && standing.census(is_unheard)? {
+            // Run in a node task: this locks the state, and the user may stop polling this future.
+            let own = replica.clone();
+            let hailed = replica.to_the_end(async move { peers::hail(&own, peer, until).await });
+            Box::pin(replica.disk.unless_stalled(hailed)).await.map_err(Failure::Storage)???;
+        }
+
+        let is_doubted = standing.state().accuses_starting(peer, &badge, generation)
+            || (is_starting && standing.census(|census| census.may_be_old_copy())?);
+        if is_doubted { Err(Status::new(Code::AppError, DOES_NOT_COUNT)) } else { Ok(()) }
+    }
 }
 
 /// Fails after a short wait, well before `until`. Never returns if `peer` is connected by then.

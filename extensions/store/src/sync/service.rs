@@ -26,6 +26,7 @@ use crate::roster::claims::Bounds;
 use crate::roster::keepers::KeepersClaim;
 use crate::roster::ledger::FLOOR_MIN;
 use crate::roster::ledger::{self, LedgerClaim};
+use crate::roster::old_copy::Confirmations;
 use crate::storage::any::StorageError;
 use crate::sync::evidence::RequestId;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
@@ -335,7 +336,7 @@ impl StoreService {
         if !janitor.badge.counts_in(self.replica.standing.state().roster(), janitor.id) {
             return Ok(false);
         }
-        self.replica.amend(|state| state.handle_confirm(&janitor.badge, horizon)).await
+        self.replica.confirm(&janitor.badge, horizon).await
     }
 }
 
@@ -404,6 +405,11 @@ impl Handler<AskReceipts> for StoreService {
         self.replica.amend(|state| state.raise_floor(FLOOR_MIN)).await?;
 
         let reply = collector::answer(&self.replica, asked.keeper(), keyspace, &tombstones)?;
+        let is_own = asked.keeper() == self.replica.standing.state().own_id();
+        if is_own && reply.as_ref().is_some_and(|reply| reply.are_held.contains(&true)) {
+            self.replica.amend(|state| self.replica.count_confirmation(state)).await?;
+        }
+
         // The badge is taken last, so its list has the writer of every document that was replaced.
         self.show_badge(cx)?;
         Ok(reply)
@@ -434,6 +440,9 @@ impl Handler<Purge> for StoreService {
             return Err(Invalid("the age of a tombstone").into());
         }
 
+        if let Some(confirmations) = Confirmations::of(cx.headers()) {
+            self.replica.amend(|state| state.handle_confirmations(&confirmations)).await?;
+        }
         let _count = self.replica.purge(keyspace, tombstones, turns).await?;
         Ok(())
     }

@@ -255,6 +255,7 @@ impl Reading<'_> {
 
             let documents = replica.checked(wire::documents(&found.newer, &replica.bounds()?))?;
             let origin = replica.checked(found.origin.check_answer(ticket))?;
+            plan.check_age(replica, (peer, badge), origin.cleansed, until).await?;
             answer.is_newer |= !documents.is_empty();
             if !self.is_remote {
                 self.take(Sender { id: peer, origin, badge }, documents).await?;

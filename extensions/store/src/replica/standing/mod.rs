@@ -16,8 +16,8 @@
 //!
 //! 1. `saving`, which is held across `await`s, unlike all others.
 //! 2. `is_advertised`, or `heard`.
-//! 3. `state`, `clocks`, `round_trips`, `receipts`, `awaited`, or a lock of the disk. No other lock
-//!    is taken while one of these is held.
+//! 3. `state`, `clocks`, `round_trips`, `receipts`, `compared_at`, `awaited`, or a lock of the
+//!    disk. No other lock is taken while one of these is held.
 
 mod amendment;
 mod loading;
@@ -45,6 +45,7 @@ use crate::roster::badge::{Badge, CatchUp};
 use crate::roster::census::{Census, Heard};
 use crate::roster::clocks::Clocks;
 use crate::roster::ledger::{LedgerClaim, Statement};
+use crate::roster::old_copy::ComparedAt;
 use crate::roster::receipts::Receipts;
 use crate::roster::state::State;
 use crate::roster::{join, keeping, vetting};
@@ -69,6 +70,7 @@ pub(crate) struct GroupStanding {
     /// The shortest time in which each other replica has answered a request for its roots.
     round_trips: Mutex<BTreeMap<NodeId, Duration>>,
     receipts: Mutex<Receipts>,
+    compared_at: Mutex<ComparedAt>,
     /// The count of the latest turn.
     turns: AtomicU64,
     is_ready: AtomicBool,
@@ -103,6 +105,7 @@ impl GroupStanding {
             clocks: Mutex::default(),
             round_trips: Mutex::default(),
             receipts: Mutex::default(),
+            compared_at: Mutex::default(),
             turns: AtomicU64::new(turns),
             is_ready: AtomicBool::new(false),
             awaited: Mutex::default(),
@@ -384,6 +387,11 @@ impl GroupStanding {
     /// Locks the record of the tombstones that each keeper is known to hold.
     pub(crate) fn receipts(&self) -> MutexGuard<'_, Receipts> {
         lock(&self.receipts)
+    }
+
+    /// Locks the record of the latest exchange with each voter.
+    pub(crate) fn compared_at(&self) -> MutexGuard<'_, ComparedAt> {
+        lock(&self.compared_at)
     }
 
     /// Records that `peer` has answered a request within `time`.

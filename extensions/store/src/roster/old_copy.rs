@@ -1,0 +1,167 @@
+//! The rules by which replicas recognise an *old copy*: a storage that was restored from before a
+//! purge which its replica had confirmed (PROTOCOL.md §6.5.9).
+//!
+//! An old copy has missed a purge, like a voter of an old store (§6.9.5), so the same two records
+//! serve. Each confirmation raises the replica's own generation, `Ledger::cleansed`. Its peers save
+//! that number in its absence, and *accuse* it if it shows a lower one.
+//!
+//! The floor cannot serve instead: a receipt does not raise it, nor does a late tombstone.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chinwag::client::Headers;
+use chinwag::{NodeId, Timestamp};
+
+use super::badge::{Badge, Phase};
+use super::census::Census;
+use super::keepers::KeeperId;
+use super::ledger::Statement;
+use super::state::State;
+use super::{Origin, RosterId, is_majority};
+use crate::model::limits::GENERATION_MAX;
+
+/// The greatest generation that confirmations reach, and that a peer is believed. The other half
+/// stays free for the purges that the peer misses.
+const CONFIRMED_MAX: u64 = GENERATION_MAX / 2;
+
+/// For each voter, the wall time at which the latest complete exchange with it began. The local
+/// replica has had every document that this voter held then.
+pub(crate) type ComparedAt = BTreeMap<KeeperId, Timestamp>;
+
+/// The generations with which the voters of one roster have confirmed a purge.
+pub(crate) struct Confirmations {
+    /// The digest of the roster.
+    roster: u64,
+    generations: Vec<(NodeId, u64)>,
+}
+
+impl Confirmations {
+    /// The name of their header in a `Purge`.
+    pub(crate) const HEADER: &str = "confirmed";
+
+    /// The most voters in the header. This many fit into the smallest header limit that a node can
+    /// have. Exchanges bring the generations of the others.
+    const LISTED_MAX: usize = 12;
+
+    pub(crate) const fn new(roster: RosterId) -> Self {
+        Self { roster: roster.digest, generations: Vec::new() }
+    }
+
+    pub(crate) fn add(&mut self, voter: NodeId, generation: u64) {
+        self.generations.push((voter, generation));
+    }
+
+    /// Encodes the digest, and then each id and generation, as little-endian `u64`s.
+    pub(crate) fn to_header(&self) -> Vec<u8> {
+        let listed = self.generations.iter().take(Self::LISTED_MAX);
+        let pairs = listed.flat_map(|(voter, generation)| [voter.get(), *generation]);
+        [self.roster].into_iter().chain(pairs).flat_map(u64::to_le_bytes).collect()
+    }
+
+    /// Decodes the header. A janitor of release 0.2.0 sends none.
+    pub(crate) fn of(headers: &Headers) -> Option<Self> {
+        let (roster, pairs) = headers.get(Self::HEADER)?.as_chunks().0.split_first()?;
+        let decode = |[voter, generation]: &[[u8; 8]; 2]| {
+            (NodeId::new(u64::from_le_bytes(*voter)), u64::from_le_bytes(*generation))
+        };
+        let generations = pairs.as_chunks().0.iter().map(decode).collect();
+        Some(Self { roster: u64::from_le_bytes(*roster), generations })
+    }
+}
+
+impl State {
+    /// Records that the voter `id` has reached `generation`.
+    pub(super) fn note_generation(&mut self, id: NodeId, generation: u64) {
+        let known = &mut self.ledger.entry(id).absence.generation;
+        *known = generation.min(CONFIRMED_MAX).max(*known);
+    }
+
+    /// Records the generations of the other voters. Under another roster, an id may stand for
+    /// another storage.
+    pub(crate) fn handle_confirmations(&mut self, confirmations: &Confirmations) {
+        if confirmations.roster != self.roster().id().digest {
+            return;
+        }
+
+        for &(id, generation) in &confirmations.generations {
+            if id != self.me && self.roster().lists(id) {
+                self.note_generation(id, generation);
+            }
+        }
+    }
+
+    /// Raises each voter's horizon, up to which an old copy of it loses the documents that this
+    /// replica lacks. Beyond the floor none was purged, and beyond the latest exchange one may not
+    /// have arrived yet.
+    pub(crate) fn raise_horizons(&mut self, compared_at: &ComparedAt) {
+        for (voter, began) in compared_at {
+            let horizon = self.ledger.floor.min(*began);
+            if self.roster().seats(voter.id, voter.storage)
+                && let Some(entry) = self.ledger.members.get_mut(&voter.id)
+            {
+                entry.absence.horizon = entry.absence.horizon.max(horizon);
+            }
+        }
+    }
+
+    /// Returns whether the sender of `statement` knows of a later generation of the local replica.
+    pub(crate) fn is_accused_by(&self, statement: &Statement) -> bool {
+        statement.absence(self.me).generation > self.ledger.cleansed
+    }
+
+    /// Returns whether the replica `id` has just started, and is an old copy by its `generation`.
+    /// A ready one only seems so, in a message that its next confirmation has overtaken.
+    pub(crate) fn accuses_starting(&self, id: NodeId, badge: &Badge, generation: u64) -> bool {
+        badge.phase == Phase::Behind && generation < self.ledger.get(id).absence.generation
+    }
+}
+
+impl Census<'_> {
+    /// Copies into `state` what a voter's `statement` says of the absent voters, from which a
+    /// joining replica has not heard. Call it once the replica has had that voter's documents.
+    pub(crate) fn inherit_absences(&self, state: &mut State, statement: &Statement) {
+        for id in self.missing() {
+            let Some(absence) = statement.members.get(&id) else { continue };
+            state.ledger.entry(id).absence.merge(*absence);
+        }
+    }
+
+    /// Returns whether all live voters have reported, and most do not accuse the local replica.
+    fn is_cleared(&self) -> bool {
+        self.voting_peers().all(|peer| peer.statement().is_some())
+            && self.own_absence().generation <= self.state.ledger.cleansed
+    }
+
+    /// Returns whether a voter accuses the local replica, and the others have not cleared it.
+    pub(crate) fn may_be_old_copy(&self) -> bool {
+        let mut statements = self.voting_peers().filter_map(|peer| peer.statement());
+        statements.any(|statement| self.state.is_accused_by(statement)) && !self.is_cleared()
+    }
+
+    /// Returns the local replica's generation after one more confirmation. It stays as it is until
+    /// the replica is cleared, because an old copy would otherwise catch up with its accusers.
+    pub(crate) fn next_generation(&self) -> u64 {
+        let generation = self.state.ledger.cleansed;
+        let may_rise = self.state.is_voting() && self.is_cleared() && generation < CONFIRMED_MAX;
+        generation + u64::from(may_rise)
+    }
+
+    /// Returns whether the local replica is an old copy that may still lack `Quorum` writes which
+    /// it has acknowledged, after its exchanges with the voters `compared`.
+    pub(crate) fn lacks_forgotten_writes(&self, compared: &BTreeSet<NodeId>) -> bool {
+        // In an old store, a voter that has missed a purge was merely absent.
+        if self.state.ledger.is_cleansed() || self.roster().id().origin == Origin::UPGRADED {
+            return false;
+        }
+
+        // A joining voter sends its own documents, and those of a released one are given up.
+        let is_excused = |id: NodeId| {
+            self.is_about_to_vote(id) || self.is_gone(id) || !self.state.keepers().contains(id)
+        };
+        let mut others = self.roster().ids().filter(|id| *id != self.state.me);
+        !is_majority(compared.len(), self.roster().size() - 1)
+            && !others.all(|id| compared.contains(&id) || is_excused(id))
+    }
+}
