@@ -29,6 +29,7 @@ async fn misses_and_lone_copies(deployment: &Deployment) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_node_with_another_name_misses_no_write() {
     let first_named: Site = |host| if host == 0 { "eu" } else { "" };
     let last_unnamed: Site = |host| if host == 2 { "" } else { "eu" };

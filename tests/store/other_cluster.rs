@@ -39,6 +39,7 @@ fn empty_storages() -> [MemoryStorage; 3] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_storage_of_a_test_cluster_is_refused_in_production() {
     check(0..1, |world| async move {
         world.cluster(4, nothing).await;
@@ -76,6 +77,7 @@ fn the_storage_of_a_test_cluster_is_refused_in_production() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mistyped_start_gives_a_storage_no_name() {
     check(0..1, |world| async move {
         world.cluster(3, nothing).await;

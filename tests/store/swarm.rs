@@ -279,12 +279,16 @@ async fn reads_agree(stores: &Stores, hosts: &[usize]) {
 #[test]
 #[ignore = "slow"]
 fn nothing_acknowledged_is_lost_and_all_become_equal() {
-    let cases = [case("all disks stay", [0], false), case("disks are lost", [1], true)];
+    let cases = [
+        case("all disks stay", [0], (false, false)),
+        case("disks are lost", [1], (true, false)),
+        case("one old volume is restored", [2], (false, true)),
+    ];
     let all = Mutex::new(Vec::new());
-    check_cases(seeds!(quick: 2, whole: 36), &cases, |world, loses_disks| {
+    check_cases(seeds!(quick: 2, whole: 36), &cases, |world, (loses_disks, restores_volume)| {
         let all = &all;
         async move {
-            let scene = Scene { loses_disks, ..Scene::new(swarm, |disk| disk) };
+            let scene = Scene { loses_disks, restores_volume, ..Scene::new(swarm, |disk| disk) };
             let met = users_write_and_things_go_wrong(&world, scene).await;
             all.lock().expect("whole").push(met);
         }
@@ -339,16 +343,6 @@ fn nothing_that_all_have_had_is_lost_when_replicas_are_forgotten() {
     let (purged, forgotten, dropped) = all.into_inner().expect("whole");
     println!("purged {purged}, refused as forgotten {forgotten}, dropped {dropped}");
     assert!(purged > 0, "no purge has come about");
-}
-
-/// PROTOCOL.md §6.5.9.
-#[test]
-#[ignore = "slow"]
-fn no_deleted_key_returns_when_one_old_volume_is_restored() {
-    check(seeds!(quick: 1, whole: 4), |world| async move {
-        let scene = Scene { restores_volume: true, ..Scene::new(swarm, |disk| disk) };
-        users_write_and_things_go_wrong(&world, scene).await;
-    });
 }
 
 /// Makes a disk fail in about a quarter of the seconds from the 10th to the 30th after its start.

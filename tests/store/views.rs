@@ -117,7 +117,10 @@ fn the_last_release_reads_a_stored_view() {
 
 #[test]
 fn the_stored_form_never_changes() {
-    assert_eq!(Bytes::from(shipped())[..16], *b"GOLDEN");
+    assert_eq!(
+        Bytes::from(shipped())[..16],
+        *b"\xffview\x01\xc1\x9e\x2c\xea\x6a\xb4\x82\x1b\xc8\x09"
+    );
 }
 
 #[test]

@@ -27,7 +27,8 @@ pub async fn run(args: &[String]) -> Outcome {
     match step.as_str() {
         "create" => create(&folder).await,
         "open" => open(&folder).await,
-        _ => Err("create or open".into()),
+        "reopen" => reopen(&folder).await,
+        _ => Err("create, open or reopen".into()),
     }
 }
 
@@ -93,6 +94,16 @@ async fn open(folder: &Path) -> Outcome {
     assert_recovers(&folder.join("backup"), 21).await?;
 
     println!("the release opens the tree's files");
+    Ok(())
+}
+
+/// Checks that the tree takes its logs back. The release has written past the witness of one.
+async fn reopen(folder: &Path) -> Outcome {
+    for name in ["recovered.raft", "unclosed-recovered.raft"] {
+        assert_continues(&folder.join(name), 22).await?;
+    }
+
+    println!("the tree opens them again");
     Ok(())
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod exchange;
 pub(crate) mod exchanger;
 pub(crate) mod gather;
 mod greetings;
+mod horizons;
 pub(crate) mod janitor;
 pub(crate) mod metrics;
 mod misses;

@@ -9,11 +9,11 @@ use std::time::Duration;
 use chinwag::extension::NodeExt;
 use chinwag::{NodeId, Timestamp};
 
+use super::horizons::Horizons;
 use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::model::lock;
 use crate::replica::{Failure, Replica};
-use crate::roster::ledger::FLOOR_MIN;
 use crate::roster::state::State;
 
 /// The first delay before retrying to exchange rosters with a peer. It doubles up to
@@ -26,7 +26,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     let replica = &shared.replica;
     let greeting = Arc::new(Mutex::new(BTreeSet::new()));
     let mut must_warn = shared.config.founds_alone_by_default();
-    let mut floor = replica.standing.state().ledger.floor;
+    let mut horizons = Horizons::default();
     loop {
         let stirred = replica.standing.stirred();
         replica.standing.keep_advertised();
@@ -55,32 +55,11 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         for peer in shared.readiness.wanted() {
             shared.spread.request_exchange(peer);
         }
-        let former_floor = std::mem::replace(&mut floor, replica.standing.state().ledger.floor);
-        if floor > former_floor {
-            compare_up_to(&shared, floor);
-        }
+        horizons.keep_ahead(&shared)?;
         let _named = replica.save_cluster_name().await;
 
         let now = replica.node()?.now().mono;
         shared.pause(stirred, now + UPKEEP_EVERY).await?;
-    }
-}
-
-/// Requests an exchange with each voter whose latest one began before `floor`. Until then, an old
-/// copy of that voter would keep some of the purged keys (PROTOCOL.md §6.5.9).
-fn compare_up_to(shared: &Shared, floor: Timestamp) {
-    let standing = &shared.replica.standing;
-    let state = standing.state();
-    if !state.is_voting() || floor <= FLOOR_MIN {
-        return;
-    }
-
-    let peers = standing.peers().into_iter();
-    for voter in peers.filter_map(|peer| state.roster().keeper_id(peer)) {
-        let is_covered = standing.compared_at().get(&voter) >= Some(&floor);
-        if !is_covered {
-            shared.spread.request_exchange(voter.id);
-        }
     }
 }
 
