@@ -1,8 +1,8 @@
 //! Checks that the release opens the files that the tree writes: new and migrated ones, closed and
 //! unclosed, a recovered log, and a backup.
 //!
-//! Its arguments are a step and a folder. The tree runs `create`. The release then runs `open`.
-//! Both run in the root of the repository.
+//! Its arguments are a step and a folder. The tree runs `create`, the release `open`, and the tree
+//! `reopen`. All run in the root of the repository.
 
 use std::fs;
 use std::path::Path;

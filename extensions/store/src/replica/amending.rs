@@ -59,8 +59,8 @@ impl Replica {
             tracing::warn!(
                 target: "chinwag::store",
                 %local,
-                "this replica's storage is an old copy, or has missed a purge; it drops the deleted \
-                 keys, and votes again once it has caught up",
+                "this replica's storage is an old copy, or has missed a purge; it drops the \
+                 deleted keys, and votes again once it has caught up",
             );
         }
         if before.join.is_joining && !after.join.is_joining {
