@@ -8,7 +8,7 @@ use chinwag::Bytes;
 use chinwag::protocol::rng::Rng;
 use chinwag_journal::{Head, Medium, Memory, initialize};
 
-use super::tables::{self, Change, Database, Mark, Reader};
+use super::tables::{self, Change, Database, Mark, Reader, Slot};
 use super::{Files, RedbLog, StoredSnapshot};
 
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl Model {
             }
             10 => {
                 let snapshot = StoredSnapshot { end, meta: Bytes::new(), data: value };
-                snapshot.parts().next().expect("there is one")
+                snapshot.parts(Slot::Snapshot).next().expect("there is one")
             }
             _ => {
                 self.indices.end += 1;
