@@ -11,7 +11,8 @@ impl Operator {
     /// snapshot is deleted and purged.
     pub(super) async fn restore_volume(&self, host: u32, end: End) {
         let deployment = &self.deployment;
-        let key = u64::from(self.probes.replace(self.probes.get() + 1)) << 40;
+        // No user writes this key.
+        let key = u64::from(self.probes.replace(self.probes.get() + 1) + 1) << 40;
         let place = ("k".to_owned(), Key::from(key));
         let holds = |host: u32| contents(&deployment.disks.of(id_of(host))).contains_key(&place);
 
