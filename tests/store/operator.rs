@@ -28,6 +28,7 @@
 //!
 //! - It loses one disk or host at a time, while no voter is stopped for good.
 //! - It empties no store's only disk, and replaces a host only while the others are a majority.
+//! - It restores one volume at a time, once the store has purged since the snapshot.
 //! - It gives all disks new ids only while no link or host fails.
 //! - It loses a majority only when all replicas have all writes.
 //!
@@ -49,6 +50,7 @@ mod changes;
 mod deaths;
 mod excuses;
 mod faults;
+mod restoring;
 mod setups;
 mod sickness;
 mod sites;
@@ -107,6 +109,8 @@ enum Size {
     NewWriters,
     /// The replicas have no `may_found`. In every second episode, all start without their volumes.
     Unmounted,
+    /// The operator restores one old volume in each episode.
+    OldVolumes,
     /// The first episode is one step beside sick voters, which stay so until it is judged. In some
     /// runs, any change follows, with a passing sickness among its faults.
     Sick,
@@ -187,6 +191,7 @@ impl Operator {
             Size::TwoSites => &[Change::StopSite],
             Size::Wan => &[Change::RepeatedDeaths, Change::ReplaceHost, Change::RestartAll],
             Size::NewWriters => &[Change::InterruptedJoin],
+            Size::OldVolumes => &[Change::RestoreVolume],
             Size::Unmounted if number % 2 == 1 => &[Change::StartWithoutVolumes],
             Size::Usual | Size::Small | Size::Sick | Size::Unmounted => &[],
         };
@@ -534,4 +539,16 @@ fn new_replicas_that_write_while_they_are_cut_off_undo_no_delete() {
     check_cases(0..1, &cases, |world, setup| async move { run(&world, setup, met).await });
     let met = met.lock().expect("whole");
     assert!(met.judged > 0, "{met:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn restoring_one_old_volume_undoes_no_delete_and_hides_no_write() {
+    let cases = setups(Size::OldVolumes);
+    let met = &Mutex::default();
+    check_cases(seeds!(quick: 1, whole: 2), &cases, |world, setup| async move {
+        run(&world, setup, met).await;
+    });
+    let met = met.lock().expect("whole");
+    assert!(met.judged > 0 && met.changes.contains(&Change::RestoreVolume), "{met:?}");
 }

@@ -15,6 +15,7 @@ use chinwag_tests::seeds;
 use futures_lite::future::zip;
 
 use super::cluster::{Disk, Disks, Stores, alike_within, open_disk, quick};
+use super::old_copies::{self, OldVolume};
 use super::oracle::{Past, UserLog};
 use super::rewriting::{self, Rewrites};
 
@@ -113,6 +114,8 @@ pub(crate) struct Scene<S> {
     pub(crate) open: fn(Disk) -> S,
     /// Whether the first hosts that come back do so with an empty disk.
     pub(crate) loses_disks: bool,
+    /// Whether a drawn host restarts once on an old copy of its disk.
+    pub(crate) restores_volume: bool,
     /// Selects the documents that must be equal on all replicas in the end.
     pub(crate) looked_at: fn(&Document) -> bool,
     /// Whether replicas that are away for some seconds, or leave, are forgotten (PROTOCOL.md
@@ -132,6 +135,7 @@ impl<S> Scene<S> {
             trouble,
             open,
             loses_disks: false,
+            restores_volume: false,
             looked_at,
             forgets: false,
             rewrites: true,
@@ -182,13 +186,24 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     world: &World,
     scene: Scene<S>,
 ) -> Met {
-    let Scene { trouble, open, loses_disks, looked_at, forgets, rewrites, unmounts } = scene;
+    let Scene {
+        trouble,
+        open,
+        loses_disks,
+        restores_volume,
+        looked_at,
+        forgets,
+        rewrites,
+        unmounts,
+    } = scene;
     let (disks, losers) = (Disks::default(), Arc::new(Mutex::new(BTreeSet::new())));
     let starts = Mutex::new(BTreeMap::new());
     let called_back = Arc::new(AtomicU64::new(0));
     let (opened, lost, calls) = (disks.clone(), losers.clone(), called_back.clone());
     let are_unmounted = Arc::new(AtomicBool::new(false));
     let lacks_volume = are_unmounted.clone();
+    let old_volume = OldVolume::default();
+    let restored = old_volume.clone();
     let boot = move |node: &Node| {
         if lacks_volume.load(Ordering::Relaxed) {
             return open(open_disk(MemoryStorage::new(), node));
@@ -201,12 +216,18 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
             opened.lose(node.id());
             lost.insert(node.id());
         }
+        if restored.mount(&opened, node.id()) {
+            lost.insert(node.id());
+        }
         let mut disk = open_disk(opened.of(node.id()), node);
         disk.hooks.called_back = Some(calls.clone());
         open(disk)
     };
     let configure = if forgets { forgetful } else { quick };
     let stores = Stores::start(world, HOSTS, boot, configure).await;
+    if restores_volume {
+        old_volume.prepare(world, &disks, &stores, HOSTS).await;
+    }
     trouble(world);
     let user_log = Arc::new(Mutex::new(UserLog::default()));
     let rewritten = Arc::new(Rewrites::default());
@@ -229,6 +250,9 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
     let hosts: Vec<usize> = (0..HOSTS).filter(up).collect();
     let mut held = alike_within(world, &disks, &hosts, secs(60), looked_at).await;
     held.retain(|(keyspace, _), _| keyspace != rewriting::KEYSPACE);
+    let mut revived = held.extract_if(.., |(keyspace, _), _| keyspace == old_copies::KEYSPACE);
+    assert!(revived.all(|(_, document)| document.is_tombstone()), "a deleted key returns");
+    drop(revived);
     rewritten.assert_none_undone();
     let losers = losers.lock().expect("whole").clone();
     // A host that is still down excuses the loss of the writes that only it holds.
@@ -258,7 +282,7 @@ pub(crate) async fn users_write_and_things_go_wrong<S: Storage>(
         met.forgotten += stats.forgotten;
         met.dropped += stats.dropped;
         assert_eq!(stats.refused, 0, "nobody talks nonsense: {stats:?}");
-        assert!(forgets || stats.dropped == 0, "nobody is forgotten: {stats:?}");
+        assert!(forgets || restores_volume || stats.dropped == 0, "nobody is forgotten: {stats:?}");
     }
     met
 }
@@ -289,12 +313,16 @@ async fn reads_agree(stores: &Stores, hosts: &[usize]) {
 #[test]
 #[ignore = "slow"]
 fn nothing_acknowledged_is_lost_and_all_become_equal() {
-    let cases = [case("all disks stay", [0], false), case("disks are lost", [1], true)];
+    let cases = [
+        case("all disks stay", [0], (false, false)),
+        case("disks are lost", [1], (true, false)),
+        case("one old volume is restored", [2], (false, true)),
+    ];
     let all = Mutex::new(Vec::new());
-    check_cases(seeds!(quick: 2, whole: 36), &cases, |world, loses_disks| {
+    check_cases(seeds!(quick: 2, whole: 36), &cases, |world, (loses_disks, restores_volume)| {
         let all = &all;
         async move {
-            let scene = Scene { loses_disks, ..Scene::new(swarm, |disk| disk) };
+            let scene = Scene { loses_disks, restores_volume, ..Scene::new(swarm, |disk| disk) };
             let met = users_write_and_things_go_wrong(&world, scene).await;
             all.lock().expect("whole").push(met);
         }

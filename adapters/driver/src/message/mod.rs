@@ -22,6 +22,7 @@ pub(crate) mod mismatch;
 pub(crate) mod partial_outage;
 pub(crate) mod reply_errors;
 pub(crate) mod sealed;
+mod stored;
 pub(crate) mod view;
 pub(crate) mod width;
 pub mod with;

@@ -39,12 +39,12 @@ impl From<WriteError> for Status {
 
 impl From<ReadError> for Status {
     fn from(error: ReadError) -> Self {
-        use ReadError::{Closed, Limit, NotCopied, NotReady, Replicas, Select, Storage};
+        use ReadError::{Closed, Limit, Malformed, NotCopied, NotReady, Replicas, Select, Storage};
         match &error {
             Select(_) | Storage(_) | Closed | NotCopied | NotReady => member_fault(error),
             Replicas(few) if lacks_connection(few) => member_fault(error),
             Replicas(_) => outage(error),
-            Limit(_) => Self::from_error(error),
+            Limit(_) | Malformed(_) => Self::from_error(error),
         }
     }
 }

@@ -4,7 +4,9 @@
 //! *kept*, in which case it spreads later (PROTOCOL.md §6.3.2).
 
 use std::fmt;
+use std::sync::Arc;
 
+use chinwag::error::Malformed;
 use chinwag::select::SelectError;
 use chinwag::{Code, NodeId, Status};
 
@@ -50,6 +52,19 @@ pub enum OpenError {
          if this is the only replica"
     )]
     NoReplicaCount,
+    /// The storage belongs to a cluster with another name. It was not changed.
+    #[error(
+        "the store's data belongs to the cluster {saved:?}, and this node is in {own:?}: correct \
+         the cluster's name or the file's path; to copy data to another cluster, export it and \
+         import it there"
+    )]
+    #[non_exhaustive]
+    OtherCluster {
+        /// The name of the storage's cluster.
+        saved: String,
+        /// The name of the node's cluster.
+        own: String,
+    },
 }
 
 /// The reason why an operation on the local replica failed.
@@ -259,6 +274,9 @@ pub enum ReadError {
     /// [`Store::catch_up`](crate::Store::catch_up).
     #[error("this replica is not a ready voter: wait until it is, or read from another one")]
     NotReady,
+    /// The value is not of the type that [`Keyspace::get_view`](crate::Keyspace::get_view) expects.
+    #[error("{0}")]
+    Malformed(#[source] Arc<Malformed>),
 }
 
 /// Writes a [`SelectError`] with the advice that fits a store.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use chinwag::extension::NodeExt;
 use chinwag::{NodeId, Timestamp};
 
+use super::horizons::Horizons;
 use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::model::lock;
@@ -25,6 +26,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     let replica = &shared.replica;
     let greeting = Arc::new(Mutex::new(BTreeSet::new()));
     let mut has_warned = false;
+    let mut horizons = Horizons::default();
     loop {
         let stirred = replica.standing.stirred();
         replica.standing.keep_advertised();
@@ -61,6 +63,8 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         for peer in shared.readiness.wanted() {
             shared.spread.request_exchange(peer);
         }
+        horizons.keep_ahead(&shared)?;
+        let _named = replica.save_cluster_name().await;
 
         let now = replica.node()?.now().mono;
         shared.pause(stirred, now + UPKEEP_EVERY).await?;

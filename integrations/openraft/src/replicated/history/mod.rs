@@ -3,11 +3,13 @@
 
 mod admission;
 mod backup;
+pub(super) mod cluster_name;
 mod founders;
 mod identity;
 mod owner;
 mod recovery;
 mod rivals;
+pub(super) mod witness;
 
 pub(super) use self::admission::{Admission, Applicant, has_history, is_left_out};
 pub(super) use self::backup::backup;
