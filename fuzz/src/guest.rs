@@ -1,5 +1,5 @@
-//! Target `guest`: two simulated nodes have a store, a Raft group and `Admin`. The holder of a
-//! guest's certificate sends them any hello and any frames (`docs/protocol.md` §5.19).
+//! Target `guest`: two simulated nodes have a store, a Raft group, leases and `Admin`. The holder
+//! of a guest's certificate sends them any hello and any frames (`docs/protocol.md` §5.19).
 
 mod frames;
 mod peer;
@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag::{Builder, Config, Consistency, Node, Secret, Status};
 use chinwag_admin::Admin;
+use chinwag_leases::Leases;
 use chinwag_openraft::{RedbLog, Replicated, StateMachine};
 use chinwag_sim::{World, check_bytes, millis, secs};
 use chinwag_store::{MemoryStorage, Store, StoreExtension};
@@ -23,6 +24,9 @@ use crate::input::Input;
 const MEMBERS: [u64; 2] = [1, 2];
 /// The ids that the peer may have: those of the members, and another.
 const PEER_IDS: [u64; 3] = [1, 2, 9];
+/// The services and names of the methods that are open to guests.
+const OPEN: [(&str, &str); 3] =
+    [("chinwag.guests", "follow"), ("chinwag.leases", "hints"), ("chinwag.leases", "holdings")];
 /// The most steps of one input, which bounds its time.
 const STEPS_MAX: usize = 200;
 
@@ -134,6 +138,7 @@ async fn start(world: &World, authority: &Authority) -> (Vec<Node>, [Parts; 2]) 
 
 async fn boot(node: Node) -> Result<Parts, Box<dyn Error + Send + Sync>> {
     node.add_extension(Admin::Open).await?;
+    node.add_extension(Leases::voters(MEMBERS)).await?;
     let store = StoreExtension::new(MemoryStorage::default()).replicas_at_least(MEMBERS.len());
     let store = node.add_extension(store).await?;
     let group = Replicated::start(&node, MEMBERS, RedbLog::in_memory(), History::default()).await?;
@@ -191,7 +196,7 @@ struct Reached(Arc<Mutex<bool>>);
 
 impl Interceptor for Reached {
     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
-        if call.is_guest() && call.service() != "chinwag.guests" {
+        if call.is_guest() && !OPEN.contains(&(call.service(), call.method())) {
             *self.0.lock().expect("no panic") = true;
         }
         Ok(())

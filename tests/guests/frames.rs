@@ -8,8 +8,8 @@ use chinwag_core::__driver::rpc::GuestBudget;
 use chinwag_core::clock::{SharedHlc, Timestamp};
 use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{
-    Body, Budget, CloseReason, Config, Connection, Event, Fingerprint, Hello, Receiver, Request,
-    Side, Transmit,
+    Body, CloseReason, Config, Connection, Event, Fingerprint, Hello, Receiver, Request, Side,
+    Transmit,
 };
 use chinwag_core::time::{Instant, Now, WallTime};
 
@@ -93,7 +93,7 @@ fn connect(config: &Config, budget: Option<&GuestBudget>) -> (End, End) {
 }
 
 fn budget(config: &Config) -> GuestBudget {
-    GuestBudget::new(&Budget::new(16 << 20), config)
+    GuestBudget::new(16 << 20, config)
 }
 
 #[test]
@@ -166,4 +166,25 @@ fn guests_that_read_no_answers_share_one_limit_for_them() {
 
     kept.pop();
     assert!(ask(128).is_some(), "a connection that has ended frees its part");
+}
+
+#[test]
+fn a_large_answer_beyond_the_limit_of_all_guests_fails_alone() {
+    let config = Config { answers_out_max: 1 << 20, ..Config::default() };
+    let budget = budget(&config);
+    let answer = vec![0; 900 << 10];
+
+    let mut kept = Vec::new();
+    let mut outcomes = Vec::new();
+    for _ in 0..40 {
+        let (mut guest, mut node) = connect(&config, Some(&budget));
+        guest.call();
+        guest.send_to(&mut node);
+        let [Event::Request { id, .. }] = node.events()[..] else { panic!("the call arrives") };
+        outcomes.push(node.machine.respond(NOW, id, Ok(Body::Borrowed(&answer))).is_ok());
+
+        assert!(node.events().is_empty(), "the connection stays open");
+        kept.push(node);
+    }
+    assert_eq!(outcomes.iter().filter(|is_queued| **is_queued).count(), 4, "4 MiB have room");
 }

@@ -1,5 +1,8 @@
 //! Members are served beside a guest that takes all that it can.
 
+use std::future::poll_fn;
+use std::io::IoSlice;
+
 use chinwag::server::Role;
 use chinwag::{Bytes, Code, Context, Guest, Node, Raw, service};
 use chinwag_openraft::{RedbLog, Replicated};
@@ -62,7 +65,8 @@ fn calls_messages_gossip_and_raft_go_on_beside_guests_that_hold_all_they_can() {
         assert_eq!(in_flight(&cluster.nodes[0], "shop", "hold") + following, 256);
 
         let shop = ShopClient(cluster.nodes[1].client(1));
-        assert_eq!(*shop.weigh(&vec![0; 3 << 20].into()).await.expect("it has room"), 3 << 20);
+        // Without guests, too, a call outside a handler may use only half of `HELD_MAX`.
+        assert_eq!(*shop.weigh(&vec![0; 7 << 20].into()).await.expect("it has room"), 7 << 20);
         shop.note(5).await.expect("it is queued");
         replicas[1].write(1).await.expect("the group serves");
         cluster.nodes[1].set_metadata_entry("key", "value").expect("it fits");
@@ -81,6 +85,7 @@ fn calls_messages_gossip_and_raft_go_on_beside_guests_that_hold_all_they_can() {
 #[ignore = "slow"]
 fn a_member_can_connect_beside_guests_that_open_all_the_connections_they_can() {
     check(0..1, |world| async move {
+        let log = Log::warnings();
         let cluster = small_cluster(&world, 1).await;
         let mut guests = Vec::new();
         let mut connect_many = async |host, id| {
@@ -100,10 +105,27 @@ fn a_member_can_connect_beside_guests_that_open_all_the_connections_they_can() {
         }
         assert_eq!(connect_many(4, GUEST + 4).await, 0, "all guests have had their share");
         assert_eq!(cluster.nodes[0].stats().connections, 16);
+        assert!(!log.take("guests have as many connections as they may").is_empty());
 
         // Until its hello, a member's connection is under the same limits as this one.
         let own = cluster.authority.certificates(TRUSTED);
         cluster.connect(0, own).await.expect("it has room, also on a host of guests");
+    });
+}
+
+#[test]
+fn a_stranger_cannot_make_a_node_believe_that_its_certificate_is_revoked() {
+    check(0..1, |world| async move {
+        const CERTIFICATE_REVOKED_ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 44];
+
+        let cluster = Cluster::start(&world, 1).await;
+        let node = &cluster.nodes[0];
+        let mut stream = world.runtime(1).connect(node.advertised_addr()).await.expect("it is up");
+        let alert = [IoSlice::new(&CERTIFICATE_REVOKED_ALERT)];
+        poll_fn(|cx| stream.poll_write_vectored(cx, &alert)).await.expect("it has room");
+
+        world.run_for(secs(5)).await;
+        assert!(node.readiness().is_ready(), "{:?}", node.health());
     });
 }
 

@@ -62,7 +62,7 @@ impl Survey {
         Self(answers)
     }
 
-    /// Returns the error of a voter that refuses this node's settings or a count, if any does.
+    /// Returns the error of a voter that refuses this node, its settings or a count, if any does.
     pub(crate) fn refusal(&self) -> Option<Status> {
         self.0.values().find_map(refusal).cloned()
     }
@@ -107,7 +107,7 @@ fn describe_missing(shared: &Shared, id: NodeId, answer: &Result<VoterState, Sta
 }
 
 fn refusal(answer: &Result<VoterState, Status>) -> Option<&Status> {
-    answer.as_ref().err().filter(|status| status.code == Code::AppError)
+    answer.as_ref().err().filter(|it| matches!(it.code, Code::AppError | Code::PermissionDenied))
 }
 
 /// Returns the words that follow "voter 1" in a message about a voter in `state`.

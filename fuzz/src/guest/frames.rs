@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use chinwag::{Member, Node};
+use chinwag::messages::{self, Layouts, Never, Streaming, stream_fingerprint};
+use chinwag::{Member, Node, Raw};
 use chinwag_core::clock::Timestamp;
 use chinwag_core::id::Fence;
 use chinwag_core::time::Now;
@@ -14,8 +15,9 @@ use crate::packet::{self, Claim, Details, Message, Run};
 use crate::stream::{Greeting, Head, NO_TIMEOUT, extension, frame, hello_of, intern_with};
 
 /// The files that have the names and fingerprints of the nodes' methods.
-const LAYOUTS: [&str; 4] = [
+const LAYOUTS: [&str; 5] = [
     include_str!("../../../extensions/admin/src/service.layouts"),
+    include_str!("../../../extensions/leases/src/service.layouts"),
     include_str!("../../../extensions/store/src/api/operator.layouts"),
     include_str!("../../../extensions/store/src/replica/wire.layouts"),
     include_str!("../../../integrations/openraft/src/replicated/service.layouts"),
@@ -29,6 +31,21 @@ struct Method {
     /// The names of the service and the method, with a dot between them.
     path: &'static str,
     fingerprint: u64,
+}
+
+/// The stream of the member list, which is in no file of layouts.
+struct Follow;
+
+impl messages::Method for Follow {
+    type Request = Raw;
+    type Reply = Raw;
+    const NAME: &'static str = "follow";
+    const LAYOUTS: Layouts = Layouts::NONE;
+}
+
+impl Streaming for Follow {
+    type In = Never;
+    type Out = Raw;
 }
 
 pub(super) struct Forger {
@@ -49,8 +66,10 @@ impl Forger {
             let (path, digits) = line.split_once(": fingerprint ")?;
             Some(Method { path, fingerprint: u64::from_str_radix(digits, 16).ok()? })
         };
-        let methods = LAYOUTS.iter().flat_map(|file| file.lines()).filter_map(method).collect();
-        Self { own, members, methods, calls: 0 }
+        let fingerprint = stream_fingerprint::<Follow>().get();
+        let follow = Method { path: "chinwag.guests.follow", fingerprint };
+        let methods = LAYOUTS.iter().flat_map(|file| file.lines()).filter_map(method);
+        Self { own, members, methods: methods.chain([follow]).collect(), calls: 0 }
     }
 
     /// Returns a hello that may or may not have the guest flag, and the definitions of all methods.

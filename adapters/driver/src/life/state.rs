@@ -148,7 +148,7 @@ impl NodeState {
         let coarse_wall = AtomicU64::new(now.wall.as_nanos());
         let life = Life::new(&rpc);
         let budget = rpc::Budget::new(held_max);
-        let guest_budget = GuestBudget::new(&budget, &rpc);
+        let guest_budget = GuestBudget::new(held_max, &rpc);
         Self {
             tasks: Scope::new(runtime.clone(), life.clone(), id),
             runtime,

@@ -317,9 +317,10 @@ impl<R> Builder<R> {
     /// `small` is `headers_len_max` + 17 KiB. A connection without large messages has none of the
     /// large terms.
     ///
-    /// The holders of guests' certificates together get a quarter of `held_max` and of the handlers
-    /// of calls. Their one-way messages add a quarter to the terms for mailboxes and one-way
-    /// handlers, and another 16 MiB of idle records (`docs/protocol.md` §5.19).
+    /// The holders of guests' certificates take none of these bytes. Together they get another
+    /// quarter of `held_max` each for requests, for large answers, for other output and for
+    /// mailboxes, and 16 MiB of idle records. They get a quarter of the handlers of calls, and add
+    /// a quarter to those of one-way messages (`docs/protocol.md` §5.19).
     #[must_use]
     pub fn held_max(mut self, bytes: usize) -> Self {
         self.held_max = bytes;

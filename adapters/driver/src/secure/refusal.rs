@@ -190,6 +190,11 @@ impl Refusals {
         *lock(&self.revoked_at) = Some(now);
     }
 
+    /// Records that a server which this node has dialled refuses its certificate as revoked.
+    pub(super) fn note_revoked_by_server(&self) {
+        self.note_revoked(self.runtime.now().mono);
+    }
+
     pub(super) fn forget_revoked(&self) {
         *lock(&self.revoked_at) = None;
     }
@@ -203,9 +208,6 @@ impl Refusals {
     pub(super) fn note(&self, from: Option<SocketAddr>, reason: RefusalReason, why: &str) {
         *lock(&self.by_reason).entry(reason).or_default() += 1;
         let now = self.runtime.now().mono;
-        if reason == RefusalReason::OwnRevoked {
-            self.note_revoked(now);
-        }
         let repeats = lock(&self.warned).admit(now, why);
         let from = from.map_or_else(|| "an unknown address".into(), |addr| addr.to_string());
         let local = self.local;

@@ -227,6 +227,10 @@ impl Session {
         self.refusal.take()
     }
 
+    pub(super) fn is_dialled(&self) -> bool {
+        matches!(self.tls, Connection::Client(_))
+    }
+
     pub(super) fn peer_certificates(&self) -> &[CertificateDer<'static>] {
         self.tls.peer_certificates().unwrap_or_default()
     }

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use chinwag_core::id::NodeId;
 
-use super::refusal::Refusals;
+use super::refusal::{RefusalReason, Refusals};
 use super::session::{Over, Session};
 use super::transition::Basis;
 use crate::base::runtime::Stream;
@@ -56,6 +56,10 @@ impl TlsStream {
                     && !will_redial
                 {
                     self.refusals.note(self.peer, reason, &error.to_string());
+                    // Anybody can connect and send that alert, so only a server's counts.
+                    if reason == RefusalReason::OwnRevoked && self.session.is_dialled() {
+                        self.refusals.note_revoked_by_server();
+                    }
                 }
                 Poll::Ready(Err(error))
             }

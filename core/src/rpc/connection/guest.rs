@@ -9,8 +9,7 @@ use crate::rpc::types::config::Config;
 use crate::rpc::types::errors::CloseReason;
 use crate::rpc::wire::frame::Kind;
 
-/// Guests get one in this many of a node's bytes and handlers. Calls that are made outside handlers
-/// may use only half of the bytes, so a larger part would leave none for those of members.
+/// Guests get one in this many of a node's handlers, and that part of its bytes in addition.
 pub const GUEST_SHARE_DIVISOR: usize = 4;
 
 /// The queued bytes of one connection that are not charged to [`GuestBudget::unread`]. A guest that
@@ -20,21 +19,25 @@ const UNREAD_FREE_LEN: usize = 256 * 1024;
 /// The memory that the holders of guests' certificates share on one node.
 #[derive(Debug)]
 pub struct GuestBudget {
-    /// The guests' part of the node's budget.
+    /// The guests' requests and streams, and as overflow their large answers. It is no part of the
+    /// node's budget, so it takes nothing from members.
     held: Arc<Budget>,
-    /// The limit on queued output. For other peers, only each connection limits that, but a guest
-    /// can open hundreds.
+    /// The limit on other queued output. For other peers, only each connection limits that, but a
+    /// guest can open hundreds.
     unread: Arc<Budget>,
 }
 
 impl GuestBudget {
-    /// Returns the guests' part of the budget `node`, whose connections have `config`.
-    pub fn new(node: &Arc<Budget>, config: &Config) -> Self {
-        let max = node.max() / GUEST_SHARE_DIVISOR;
+    /// Returns the budget for the guests of a node that has `held_max` for its members, and whose
+    /// connections have `config`.
+    pub fn new(held_max: usize, config: &Config) -> Self {
+        let max = held_max / GUEST_SHARE_DIVISOR;
         // One connection must be able to reach its own limits, which only slow it down.
-        let connection_max = config.answers_out_max.saturating_add(config.backlog_max());
-        let unread = Budget::within(max.max(connection_max.saturating_mul(2)), None);
-        Self { held: Budget::part_of(node, max), unread }
+        let for_two = |connection_max: usize| max.max(connection_max.saturating_mul(2));
+        let unread_max = for_two(config.answers_out_max.saturating_add(config.backlog_max()));
+
+        let held = Budget::apart(max, for_two(config.answers_out_max));
+        Self { held, unread: Budget::within(unread_max, None) }
     }
 }
 
@@ -44,6 +47,7 @@ impl Connection {
     pub(crate) fn confine_guest(&mut self, budget: &GuestBudget) {
         assert!(!matches!(self.phase, Phase::Open(_)), "the hello has not been read");
         self.draw_on(&budget.held);
+        self.answers.share_all();
         self.stamps.is_from_guest = true;
         let unread = budget.unread.try_reserve(0, ALL_OF_IT);
         self.guest_unread = Some(unread.expect("no budget is overfull"));
@@ -60,10 +64,10 @@ impl Connection {
     pub(super) fn charge_unread(&mut self) {
         let Some(charge) = &mut self.guest_unread else { return };
 
-        // Answers beyond the connection's own limit are charged to the overflow budget already.
-        let overflow = self.scheduler.answers_len().saturating_sub(self.config.answers_out_max);
+        // Large answers have their reservation already, and only they fail for the lack of one.
+        let reserved = self.answers.shared_len();
         let queued = self.frame_buffer.len() + self.scheduler.len();
-        if !charge.resize(queued.saturating_sub(overflow + UNREAD_FREE_LEN)) {
+        if !charge.resize(queued.saturating_sub(reserved + UNREAD_FREE_LEN)) {
             charge.shrink(0);
             self.close(CloseReason::Overrun);
         }

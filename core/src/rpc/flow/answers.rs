@@ -32,6 +32,17 @@ impl Answers {
         Self { queued_max: config.answers_out_max, beyond, has_granted: false, is_grant_due: false }
     }
 
+    /// Takes away the connection's own allowance, so that every large response uses the overflow
+    /// budget.
+    pub(crate) fn share_all(&mut self) {
+        self.queued_max = 0;
+    }
+
+    /// Returns the bytes that are reserved in the overflow budget.
+    pub(crate) fn shared_len(&self) -> usize {
+        self.beyond.as_ref().map_or(0, Charge::amount)
+    }
+
     /// Reserves memory for a total of `len` bytes of queued responses. Returns `false` if there is
     /// not enough.
     pub(crate) fn queue(&mut self, len: usize) -> bool {

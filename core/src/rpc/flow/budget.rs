@@ -34,8 +34,8 @@ pub struct Budget {
     /// Whether every reservation may use this whole budget. The fraction (`quarters`) that a
     /// reservation is limited to then applies only to the parent.
     is_undivided: bool,
-    /// A second budget of the same size, for connections that exceed an [`Allowance`]. Only a
-    /// node's budget has one.
+    /// A second budget, for connections that exceed an [`Allowance`]. Only the budgets of a node
+    /// and of its guests have one.
     overflow: Option<Arc<Self>>,
 }
 
@@ -85,11 +85,11 @@ impl Budget {
         Arc::new(Self { is_undivided: true, ..Self::bare(max, parent) })
     }
 
-    /// Returns a budget that connections can draw on in place of `node`. They then use at most
-    /// `max` bytes of `node`, and as many of its overflow budget.
-    pub(crate) fn part_of(node: &Arc<Self>, max: usize) -> Arc<Self> {
-        let overflow = Some(Self::within(max, node.overflow.clone()));
-        Arc::new(Self { is_undivided: true, overflow, ..Self::bare(max, Some(node.clone())) })
+    /// Returns a budget that connections can draw on in place of a node's. Every reservation may
+    /// use all of its `max` bytes, and its overflow budget has `overflow_max` more.
+    pub(crate) fn apart(max: usize, overflow_max: usize) -> Arc<Self> {
+        let overflow = Some(Self::within(overflow_max, None));
+        Arc::new(Self { is_undivided: true, overflow, ..Self::bare(max, None) })
     }
 
     fn bare(max: usize, parent: Option<Arc<Self>>) -> Self {
@@ -157,6 +157,11 @@ pub(crate) struct Charge {
 }
 
 impl Charge {
+    /// Returns the number of reserved bytes.
+    pub(crate) fn amount(&self) -> usize {
+        self.amount.load(Relaxed)
+    }
+
     /// Grows the reservation by `more` bytes. Returns `false`, and changes nothing, if the budget
     /// or a parent would exceed its usable part (normally `quarters` fourths of it).
     pub(crate) fn add(&self, more: usize, quarters: usize) -> bool {

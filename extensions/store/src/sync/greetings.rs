@@ -58,8 +58,8 @@ impl Greetings {
                 continue;
             };
 
-            // The voter itself reports an error of its storage, so it is not dead.
-            if status.code == Code::AppError {
+            // The voter itself reports an error of its storage, or refuses, so it is not dead.
+            if matches!(status.code, Code::AppError | Code::PermissionDenied) {
                 self.silent_since.remove(&id);
             }
             // If that exchange fails too, the replica's condition names the voter.

@@ -2,10 +2,12 @@
 //! guest's certificate (`docs/protocol.md` §5.19).
 
 use chinwag_core::__driver::ConnectionExt;
+use chinwag_core::id::NodeId;
 use chinwag_core::time::Now;
 
 use super::{Io, LinkTask};
 use crate::base::proof::{Proof, Proved};
+use crate::base::sync::lock;
 
 impl LinkTask {
     /// Records the peer's credentials. Call it when the first bytes have arrived, and before they
@@ -25,8 +27,19 @@ impl LinkTask {
         if let Proved { proof: Proof::GuestCertificate, id: Some(guest) } = proved {
             self.link.state.lock().machine.confine_guest(&self.node.guest_budget);
             if self.links.admit_guest(now, &self.link, guest).is_err() {
-                self.fail(now, &"guests have as many connections as they may");
+                self.refuse_guest(now, guest);
             }
         }
+    }
+
+    /// Closes a connection beyond the guests' share, and warns: the guest sees only that it ends.
+    fn refuse_guest(&mut self, now: Now, guest: NodeId) {
+        const WHY: &str = "guests have as many connections as they may (`connections_max`)";
+
+        let repeats = lock(&self.links.warned).admit(now.mono, WHY);
+        if let Some(repeats) = repeats {
+            tracing::warn!(target: "chinwag::link", "guest {guest} is refused: {WHY}{repeats}");
+        }
+        self.fail(now, &WHY);
     }
 }

@@ -303,7 +303,9 @@ impl Finder {
                 Err(_) => {
                     // A distant voter that admits this caller may have missed a short first round.
                     let denial = lock(&search.denials).of_all_that_answer();
+                    // While a voter is live, `of_majority` decides.
                     if round_time == ROUND_TIME
+                        && !self.peers.sees_any(&voters)
                         && let Some(status) = denial
                     {
                         return Some(Err(status));
