@@ -11,10 +11,10 @@ use super::delivery::bulky;
 use super::*;
 
 /// Runs `story` with a sender for the node itself, and again with one for its peer.
-fn local_and_remote(
-    limits: fn() -> rpc::Config,
-    story: impl AsyncFn(&World, &[Node], OneWaySender<Worker>, Worker) + Copy + Send + Sync + 'static,
-) {
+fn local_and_remote<S>(limits: fn() -> rpc::Config, story: S)
+where
+    S: AsyncFn(&World, &[Node], OneWaySender<Worker>, Worker) + Copy + Send + Sync + 'static,
+{
     for peer in [1, 2] {
         check(0..1, move |world| async move {
             let (nodes, worker) =

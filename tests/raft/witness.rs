@@ -1,6 +1,9 @@
 //! A leave saves the state as a witness, and a program that replays the log to another state is
 //! refused.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings, StateMachine};
@@ -106,6 +109,41 @@ impl StateMachine for WithLimit {
     }
 }
 
+/// A state that saves a `HashMap` as JSON, after passing that through its function, which undoes
+/// itself.
+struct Encoded(HashMap<u64, u64>, fn(String) -> String);
+
+impl StateMachine for Encoded {
+    const NAME: &'static str = "encoded";
+    type Command = u64;
+    type Output = ();
+    type Query = ();
+    type Answer = u64;
+    type Snapshot = String;
+
+    fn apply(&mut self, key: u64) {
+        self.0.insert(key, key);
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn snapshot(&self) -> String {
+        self.1(serde_json::to_string(&self.0).expect("it has numbers"))
+    }
+
+    fn restore(&mut self, text: String) {
+        self.0 = serde_json::from_str(&self.1(text)).expect("it is a snapshot");
+    }
+}
+
+/// Changes each character by its position, so that the order matters, as in compressed bytes.
+fn scrambled(text: String) -> String {
+    let keys = (0..32).cycle();
+    text.into_bytes().into_iter().zip(keys).map(|(byte, key)| char::from(byte ^ key)).collect()
+}
+
 fn bank(release: Release) -> Bank {
     Bank(Account::default(), release)
 }
@@ -192,6 +230,57 @@ fn a_state_may_gain_a_field_that_old_commands_do_not_fill_and_lose_it_again() {
         assert_eq!(balance(start(&world, WithLimit(Limited::default())).await).await, Ok(450));
         leave(&world, 0).await;
         assert_eq!(balance(start(&world, bank(FIRST)).await).await, Ok(450));
+    });
+}
+
+#[test]
+fn an_unchanged_program_starts_although_its_snapshot_has_no_fixed_order() {
+    let plain: fn(String) -> String = |text| text;
+    let cases = [case("two entries", [0], (2, plain)), case("scrambled", [1], (30, scrambled))];
+    check_cases(0..2, &cases, |world, (count, code)| async move {
+        nodes(&world, 1).await;
+        let replica = start(&world, Encoded(HashMap::new(), code)).await.expect("it starts");
+        for key in 0..count {
+            replica.write(key).await.expect("written");
+        }
+
+        for _ in 0..6 {
+            leave(&world, 0).await;
+            let started = start(&world, Encoded(HashMap::new(), code)).await;
+            assert_eq!(balance(started).await, Ok(count));
+        }
+    });
+}
+
+/// The stuck guard leaves only the reserved end of `drain_timeout` for the flush and the witnesses.
+#[test]
+#[ignore = "slow"]
+fn the_witnesses_of_later_shards_take_no_time_from_a_flush() {
+    check(0..1, |world| async move {
+        nodes(&world, 1).await;
+        let node = world.node(0).expect("it runs");
+        let _stuck = node.work_guard("stuck").expect("it is early");
+        let guard = node.work_guard("flush").expect("it is early");
+        let is_flushed = Arc::new(AtomicBool::new(false));
+        let (runtime, flag) = (node.runtime(), is_flushed.clone());
+        node.spawn(async move {
+            guard.drained().await;
+            runtime.sleep(millis(300)).await;
+            flag.store(true, Relaxed);
+        });
+
+        for shard in 0..8 {
+            let file = format!("{FILE}{shard}");
+            let log = RedbLog::open_simulated(&world.disk(0), &file).expect("it opens");
+            let settings = Settings::default().shard(shard);
+            let replica = Replicated::start_with(&node, [1], log, bank(FIRST), settings).await;
+            deposit(&replica.expect("it starts"), 1, None).await;
+        }
+        world.now_goes_wrong().lasting(secs(60)).disk(0, DiskFault::SlowSyncs(millis(300)));
+        world.run_for(millis(1)).await;
+
+        node.run(async { Ok(()) }, async {}).await.expect_err("the stuck guard is cut off");
+        assert!(is_flushed.load(Relaxed));
     });
 }
 

@@ -219,6 +219,34 @@ fn a_restore_of_all_volumes_loses_no_write() {
     });
 }
 
+/// Only host 2 knows of the latest purges. Its word must not count again when host 1 is away.
+#[test]
+#[ignore = "slow"]
+fn a_voter_can_leave_after_a_restore_of_all_volumes_that_were_several_purges_apart() {
+    check(0..1, |world| async move {
+        let deployment = filled(&world, 3).await;
+        let mut snapshots = vec![snapshot(&deployment, 0), snapshot(&deployment, 1)];
+        for key in 0..4 {
+            delete_and_purge(&deployment, key..key + 1).await;
+        }
+        snapshots.push(snapshot(&deployment, 2));
+
+        deployment.down(0..3, End::Crash).await;
+        for (host, snapshot) in (0..).zip(snapshots) {
+            deployment.disks.restore(id_of(host), snapshot);
+        }
+        deployment.up(0..3).await;
+        let held = settled(&deployment).await;
+        assert_eq!(held, [held[0]; 3], "the replicas agree");
+
+        deployment.down([1], End::Leave).await;
+        for key in 100..104_u64 {
+            world.run_for(secs(2)).await;
+            deployment.keyspace(2).put(key, "x", Quorum).await.expect("two voters run");
+        }
+    });
+}
+
 /// An interceptor that fails the calls of one method.
 struct Refuse(&'static str);
 

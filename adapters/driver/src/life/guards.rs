@@ -111,7 +111,7 @@ impl WorkGuard {
             is_latest(GuardKind::AfterHandlers)
                 && (is_latest(GuardKind::Last) || self.awaits_late_guard(guards))
         };
-        self.await_turn(GuardKind::AfterHandlers, is_turn).await;
+        self.await_turn(self.rank(GuardKind::AfterHandlers), is_turn).await;
     }
 
     /// Waits like [`WorkGuard::drained`], and also until the node's leases have ended, or the
@@ -120,12 +120,22 @@ impl WorkGuard {
     /// It is for an extension that sends what others have written, such as the store. Its holder
     /// must not keep a lease meanwhile, because this waits for the lease's end.
     pub async fn drained_last(&self) {
+        self.await_last(self.0.key).await;
+    }
+
+    /// Waits as a guard of the kind `Last` with this `turn`.
+    async fn await_last(&self, turn: u64) {
         let is_turn = |guards: &GuardTable| {
             let latest =
                 guards.latest(GuardKind::AfterHandlers).max(guards.latest(GuardKind::Last));
-            latest <= Some(self.0.key) && !self.awaits_late_guard(guards)
+            latest <= Some(turn) && !self.awaits_late_guard(guards)
         };
-        self.await_turn(GuardKind::Last, is_turn).await;
+        self.await_turn(Rank { kind: GuardKind::Last, turn }, is_turn).await;
+    }
+
+    /// Returns the guard's rank among those of `kind`, by the order of their creation.
+    fn rank(&self, kind: GuardKind) -> Rank {
+        Rank { kind, turn: self.0.key }
     }
 
     /// Returns whether guards of the kind `Last` must still wait for a guard of the kind `Late`.
@@ -133,11 +143,10 @@ impl WorkGuard {
         guards.summary().late && !self.0.life.leave.has_reached(Phase::GuardsEnded)
     }
 
-    /// Changes the guard to `kind`, and waits until the handlers have ended and `is_turn` holds.
+    /// Changes the guard to `rank`, and waits until the handlers have ended and `is_turn` holds.
     /// The wait also ends when the leave stops waiting for work.
-    async fn await_turn(&self, kind: GuardKind, is_turn: impl Fn(&GuardTable) -> bool) {
+    async fn await_turn(&self, rank: Rank, is_turn: impl Fn(&GuardTable) -> bool) {
         let LeaveGuard { life, key } = &self.0;
-        let rank = Rank { kind, turn: *key };
         // A critical task counts as a handler, so it would wait for itself unless its guard moved
         // too.
         let task = TaskGuard::current(life).map(|task| task.key);
@@ -171,6 +180,10 @@ pub trait WorkGuardExt {
     /// dropped, even an earlier one. It is for a resource that their holders may use, such as a
     /// lease. No part of `drain_timeout` is reserved for it.
     fn drained_late(&self) -> impl Future<Output = ()> + Send;
+
+    /// Waits until every other guard is dropped, except those that wait here: they act together. It
+    /// is for work that may be left out, and so must take no time from other work.
+    fn drained_finally(&self) -> impl Future<Output = ()> + Send;
 }
 
 impl WorkGuardExt for WorkGuard {
@@ -185,7 +198,12 @@ impl WorkGuardExt for WorkGuard {
             let others = guards.summary();
             !others.with_handlers && !others.after_handlers
         };
-        self.await_turn(GuardKind::Late, is_turn).await;
+        self.await_turn(self.rank(GuardKind::Late), is_turn).await;
+    }
+
+    async fn drained_finally(&self) {
+        // Keys begin at 1, so every other guard has a greater turn.
+        self.await_last(0).await;
     }
 }
 

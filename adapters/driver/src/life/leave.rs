@@ -180,7 +180,8 @@ pub(super) enum Owner {
 pub(super) struct Rank {
     pub(super) kind: GuardKind,
     /// The order among the guards that wait for the handlers, of which the greatest acts first. It
-    /// is the guard's key, or for a critical task the key of the guard that the task awaits.
+    /// is the guard's key, or for a critical task the key of the guard that the task awaits. It is
+    /// 0 for `WorkGuardExt::drained_finally`.
     pub(super) turn: u64,
 }
 

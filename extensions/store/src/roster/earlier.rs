@@ -73,8 +73,10 @@ impl Census<'_> {
     /// Returns the purges that the local replica has missed, as the median of the other live
     /// voters' reports (PROTOCOL.md §6.9.5).
     pub(crate) fn own_absence(&self) -> Absence {
-        let mut absences: Vec<Absence> =
-            self.voting_peers().map(|peer| self.absence_reported_by(peer)).collect();
+        let mut absences: Vec<Absence> = self
+            .voting_peers()
+            .map(|peer| self.absence_reported_by(peer).unwrap_or_default())
+            .collect();
 
         // Most voters report at least this generation, so a minority cannot raise it.
         absences.sort_by_key(|absence| std::cmp::Reverse(absence.generation));
@@ -83,12 +85,10 @@ impl Census<'_> {
 
     /// Returns the purges that the local replica has missed according to `peer`. A report under
     /// another roster counts as none, because it may be from before the replica was seated.
-    fn absence_reported_by(&self, peer: &Peer<'_>) -> Absence {
+    pub(super) fn absence_reported_by(&self, peer: &Peer<'_>) -> Option<Absence> {
         let holds_roster = peer.badge().is_some_and(|badge| badge.holds(self.roster().id()));
-        match peer.statement() {
-            Some(statement) if holds_roster => statement.absence(self.state.me),
-            _ => Absence::default(),
-        }
+        let statement = peer.statement().filter(|_| holds_roster)?;
+        Some(statement.absence(self.state.me))
     }
 
     /// Returns the first roster for an old store, or `None` until enough of its replicas are live
@@ -129,6 +129,10 @@ impl Census<'_> {
         }
 
         state.ledger.own.merge(self.own_absence());
+        if let Some(generation) = self.overruled_generation() {
+            state.ledger.cleansed = state.ledger.cleansed.max(generation);
+        }
+
         if !state.ledger.is_cleansed() && state.is_voting() {
             // A purge has passed this replica by, so it is not intact.
             state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);

@@ -134,6 +134,21 @@ impl Census<'_> {
             && self.own_absence().generation <= self.state.ledger.cleansed
     }
 
+    /// Returns the greatest generation that the other voters know for the local replica, if all
+    /// have reported and have cleared it. The replica takes that over, because its accusers would
+    /// be the majority whenever the others are away.
+    pub(super) fn overruled_generation(&self) -> Option<u64> {
+        let reports = self.voting_peers().filter_map(|peer| self.absence_reported_by(peer));
+        let generations = Vec::from_iter(reports.map(|absence| absence.generation));
+
+        // In an old store, a generation counts missed purges, which the others may hear of later.
+        let is_decided = self.roster().id().origin != Origin::UPGRADED
+            && generations.len() + 1 == self.roster().size()
+            && self.state.is_voting()
+            && self.is_cleared();
+        generations.into_iter().max().filter(|greatest| is_decided && *greatest <= CONFIRMED_MAX)
+    }
+
     /// Returns whether a voter accuses the local replica, and the others have not cleared it.
     pub(crate) fn may_be_old_copy(&self) -> bool {
         let mut statements = self.voting_peers().filter_map(|peer| peer.statement());

@@ -128,6 +128,7 @@ impl Mark {
 }
 
 /// A snapshot as it is saved.
+#[derive(Clone)]
 pub(crate) struct StoredSnapshot {
     /// The index after the last entry that the snapshot covers.
     pub(crate) end: u64,

@@ -11,8 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use chinwag::cluster::WeakNode;
-use chinwag::extension::{NodeExt, WorkGuardExt};
-use chinwag::protocol::time::Instant;
+use chinwag::extension::WorkGuardExt;
 use openraft::LogIdOptionExt;
 
 use crate::log::StoredSnapshot;
@@ -20,10 +19,10 @@ use crate::replicated::TARGET;
 use crate::replicated::bridge::{Machine, stored};
 use crate::replicated::name::GroupName;
 use crate::replicated::replica::{RaftMember, Replica};
-use crate::replicated::state::digest;
+use crate::replicated::state::loose_digest;
 use crate::{RedbLog, ReplicaError, StateMachine};
 
-/// The time that all witnesses of one leave may take together, or one of a stop.
+/// The time that a witness may take. Those of one leave are saved together.
 const TIME_MAX: Duration = Duration::from_secs(5);
 /// The time that the disk gets for a small witness. A disk that hangs delays a leave by this.
 const WRITE_TIME_MIN: Duration = Duration::from_secs(1);
@@ -37,10 +36,6 @@ pub(crate) struct Witness {
     refusal: OnceLock<ReplicaError>,
     has_begun_writing: AtomicBool,
 }
-
-/// The time at which a node's leave stops waiting for witnesses. Its replicas share it.
-#[derive(Default)]
-struct LeaveDeadline(OnceLock<Instant>);
 
 impl Witness {
     /// Fails if `machine`, which has just applied the entry at `index`, contradicts a witness that
@@ -78,48 +73,46 @@ impl Witness {
     }
 }
 
-/// Returns whether the state of `machine` equals `witness`. It may replace the state by that.
+/// Returns whether the state of `machine` may equal `witness`. It may replace the state by that.
 async fn agrees<S: StateMachine>(
     machine: &mut Machine<S>,
     log: &RedbLog,
     witness: StoredSnapshot,
 ) -> io::Result<bool> {
-    let digest_of = |data: chinwag::Bytes| log.unblock(move || digest(&data));
+    let digest_of = |data: chinwag::Bytes| log.unblock(move || loose_digest(&data));
     let replayed = digest_of(machine.copy().encode().await?).await;
     if replayed == digest_of(witness.data.clone()).await {
         return Ok(true);
     }
 
     // This program may encode an equal state differently, as when the state has gained a field.
-    machine.restore_saved(witness).await?;
-    Ok(replayed == digest_of(machine.copy().encode().await?).await)
+    let mut restore = async || {
+        machine.restore_saved(witness.clone()).await?;
+        io::Result::Ok(digest_of(machine.copy().encode().await?).await)
+    };
+    let restored = restore().await?;
+
+    // If one state has several hashes, as a compressed `HashMap` has, a difference proves nothing.
+    Ok(restored == replayed || restored != restore().await?)
 }
 
-/// Saves the witness of `replica` when its node leaves, after the last writes of the node's work.
+/// Saves the witness of `replica` when its node leaves, after all other work of the node.
 /// Dropping the future, as a replica's failure does, saves none.
 pub(crate) async fn save_at_leave(node: &WeakNode, replica: &Replica) -> ! {
     let name = format!("the witness of raft {}", replica.shared.name);
-    let guard = node.upgrade().and_then(|node| {
-        Some((node.work_guard(name).ok()?.best_effort(), node.parts().shared::<LeaveDeadline>()))
-    });
+    let guard = node.upgrade().and_then(|node| node.work_guard(name).ok());
 
-    if let Some((guard, deadline)) = guard {
-        guard.drained_last().await;
-        let until = deadline.0.get_or_init(|| node.runtime().now().mono + TIME_MAX);
-        save_until(replica, *until).await;
+    if let Some(guard) = guard.map(WorkGuardExt::best_effort) {
+        guard.drained_finally().await;
+        save_in_time(replica).await;
     }
     pending().await
 }
 
-/// Saves the witness of a `replica` that is being stopped.
-pub(crate) async fn save_at_stop(node: &WeakNode, replica: &Replica) {
-    save_until(replica, node.runtime().now().mono + TIME_MAX).await;
-}
-
-/// Saves a witness, or logs why that has not succeeded by the time `until`.
-async fn save_until(replica: &Replica, until: Instant) {
+/// Saves a witness, or logs why that has not succeeded within [`TIME_MAX`].
+pub(crate) async fn save_in_time(replica: &Replica) {
     let Some(member) = replica.member.get() else { return };
-    let saved = member.node.runtime().timeout_at(until, save(replica, member)).await;
+    let saved = member.node.runtime().timeout(TIME_MAX, save(replica, member)).await;
     let Err(error) = saved.map_err(io::Error::other).flatten() else { return };
 
     let GroupName { machine: group, shard } = replica.shared.name;

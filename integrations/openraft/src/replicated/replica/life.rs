@@ -122,7 +122,7 @@ impl Life {
             if let Some(member) = self.replica.member.get() {
                 member.withdraw().await;
             }
-            witness::save_at_stop(&self.node, &self.replica).await;
+            witness::save_in_time(&self.replica).await;
             Err(ReplicaError::Stopped)
         };
         let leave = async { witness::save_at_leave(&self.node, &self.replica).await };
