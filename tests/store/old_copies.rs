@@ -257,6 +257,35 @@ fn a_restore_of_all_volumes_keeps_the_writes_that_had_not_spread() {
     });
 }
 
+/// Host 2 wrote the keys itself, and has never handed them over. It meets host 0 long before it
+/// hears host 1, so it cannot know yet that it is an old copy.
+#[test]
+#[ignore = "slow"]
+fn an_old_copy_brings_back_none_of_its_own_writes_before_it_notices() {
+    check(0..1, |world| async move {
+        let deployment = filled(&world, 3).await;
+        let values = (100..110_u64).map(|key| (key, "x"));
+        deployment.keyspace(2).put_many(values, All).await.expect("all run");
+        let last_night = snapshot(&deployment, 2);
+        delete_and_purge(&deployment, 100..110).await;
+        world.run_for(secs(1)).await;
+
+        for role in [Role::Inbound, Role::Outbound] {
+            world.node(1).expect("it runs").add_interceptor(role, Refuse("roots"));
+        }
+        deployment.down([2], End::Crash).await;
+        deployment.disks.restore(id_of(2), last_night);
+        deployment.up([2]).await;
+        world.run_for(secs(3)).await;
+        assert_eq!(deployment.held(0), 100, "deleted keys return");
+        assert!(deployment.store(0).stats().forgotten > 0, "host 2 has offered them");
+
+        deployment.down([1], End::Crash).await;
+        deployment.up([1]).await;
+        assert_eq!(settled(&deployment).await, [100; 3]);
+    });
+}
+
 /// The keyspace of the keys that an [`OldVolume`] would bring back.
 pub(crate) const KEYSPACE: &str = "old";
 

@@ -527,7 +527,7 @@ fn new_replicas_that_write_while_they_are_cut_off_undo_no_delete() {
 fn restoring_one_old_volume_undoes_no_delete_and_hides_no_write() {
     let cases = setups(Size::OldVolumes);
     let met = &Mutex::default();
-    check_cases(seeds!(quick: 1, whole: 2), &cases, |world, setup| async move {
+    check_cases(seeds!(quick: 1, whole: 6), &cases, |world, setup| async move {
         run(&world, setup, met).await;
     });
     let met = met.lock().expect("whole");

@@ -267,6 +267,10 @@ fn could_revive(
     if storing.version(key) >= Some(document.version) {
         return false;
     }
+    // An old copy releases its terms only once it has noticed what it is (§6.5.9).
+    if state.accuses(sender.id, &sender.badge, sender.origin.cleansed) {
+        return true;
+    }
     // An unsettled write may be the only copy, and refusing it would lose it (§6.10.4).
     !state.is_unsettled_at(sender.id, &sender.badge, document.version)
 }

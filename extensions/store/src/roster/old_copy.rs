@@ -111,10 +111,19 @@ impl State {
         statement.absence(self.me).generation > self.ledger.cleansed
     }
 
+    /// Returns whether the sender `id` votes, but shows a lower `generation` than it has had.
+    pub(crate) fn accuses(&self, id: NodeId, badge: &Badge, generation: u64) -> bool {
+        badge.votes_in(self.roster(), id) && self.knows_later_generation(id, generation)
+    }
+
     /// Returns whether the replica `id` has just started, and is an old copy by its `generation`.
     /// A ready one only seems so, in a message that its next confirmation has overtaken.
     pub(crate) fn accuses_starting(&self, id: NodeId, badge: &Badge, generation: u64) -> bool {
-        badge.phase == Phase::Behind && generation < self.ledger.get(id).absence.generation
+        badge.phase == Phase::Behind && self.knows_later_generation(id, generation)
+    }
+
+    fn knows_later_generation(&self, id: NodeId, generation: u64) -> bool {
+        generation < self.ledger.get(id).absence.generation
     }
 }
 
