@@ -12,6 +12,7 @@ use chinwag_sim::{check, secs};
 use chinwag_store::{MemoryStorage, StoreExtension};
 use chinwag_tests::authority::reload;
 use chinwag_tests::keys::secret;
+use chinwag_tests::log::Log;
 
 use crate::cluster::{Cluster, GUEST, Shop, ShopClient, Sum, assert_denied};
 
@@ -242,5 +243,16 @@ fn a_guests_certificate_is_renewed_and_revoked_like_any() {
         reload(&cluster.nodes);
         world.run_for(secs(1)).await;
         assert_eq!(shop.who().await.expect_err("it is revoked").code, Code::Unavailable);
+    });
+}
+
+#[test]
+fn a_guest_with_only_a_certificate_is_not_told_to_get_the_secret() {
+    check(0..1, |world| async move {
+        let cluster = Cluster::start(&world, 2).await;
+        let log = Log::warnings();
+        let _guests = [cluster.guest(GUEST).await, cluster.trusted_guest().await];
+        world.run_for(secs(1)).await;
+        assert!(log.take("which this node lacks").is_empty());
     });
 }

@@ -277,7 +277,7 @@ impl Certificates {
             Some(Name::Guest(_)) => format!("{prefix}{GUEST_SEGMENT}{id}"),
             _ if self.takes_any_id => format!(
                 "{prefix}{GUEST_SEGMENT}ID or {prefix}ID, but it has {}: check the trust domain \
-                 and the cluster's name",
+                 and the cluster's name, and that ID is a number",
                 excerpt(format_args!("{:?}", uris(own)))
             ),
             _ => format!("{prefix}{id}"),

@@ -340,7 +340,12 @@ impl Security {
     /// Records whether a new or updated member has a certificate, and warns if it announces a key
     /// that this node lacks.
     pub(crate) fn handle_member(&self, member: &Member) {
-        if let Some(key) = key_of(member).filter(|key| !self.keys().contains(key)) {
+        // A guest sends no datagrams, so with a certificate it has no use for the members' key.
+        let is_keyless =
+            |own: &Certificates| matches!(own.user, User::Guest) && !own.is_transitional;
+        if !self.certificates.as_ref().is_some_and(is_keyless)
+            && let Some(key) = key_of(member).filter(|key| !self.keys().contains(key))
+        {
             self.warn_of_key(self.runtime.now(), key, format_args!("node {} uses", member.id));
         }
         if self.certificates.is_some() {

@@ -5,7 +5,7 @@
 //! which says how much request budget its sender has released, and confirms one-way messages
 //! (§5.12.11).
 
-use super::guest::is_open_to_guests;
+use super::guest::{BYTES_FULL, is_open_to_guests};
 use super::{Connection, Phase};
 use crate::clock::Timestamp;
 use crate::rpc::flow::receive_budgets::{charge_of_message, is_large};
@@ -300,6 +300,7 @@ impl Connection {
                 self.stats.answers_dropped += 1;
                 self.reject(now, header, Code::Overloaded, UNTAKEN)?;
             }
+            _ if self.is_confined() => self.reject(now, header, Code::Overloaded, BYTES_FULL)?,
             _ => self.reject(now, header, Code::Overloaded, self.budgets.refusal(header))?,
         }
         Ok(Verdict::Skip)

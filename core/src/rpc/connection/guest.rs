@@ -16,6 +16,10 @@ pub const GUEST_SHARE_DIVISOR: usize = 4;
 /// reads its answers then keeps its connection, whatever other guests do.
 const UNREAD_FREE_LEN: usize = 256 * 1024;
 
+/// The error text for a guest's request that does not fit.
+pub(super) const BYTES_FULL: &str =
+    "the called node holds as much for guests as it may (a quarter of `held_max`)";
+
 /// The memory that the holders of guests' certificates share on one node.
 #[derive(Debug)]
 pub struct GuestBudget {

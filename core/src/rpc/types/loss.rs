@@ -27,8 +27,8 @@ impl fmt::Display for Loss {
                 "it is beyond the receiver's `message_len_max`, `headers_len_max` or `methods_max`"
             }
             Self::Dropped => {
-                "the receiver refused it: its method is missing, has another layout or needs an \
-                 unmet condition, or an interceptor objected"
+                "the receiver refused it: its method is missing, is closed to guests, has another \
+                 layout or needs an unmet condition, or an interceptor objected"
             }
             Self::Gone => "the receiver died, left or restarted",
             Self::Forgotten => "the receiver forgot this sender while they had no connection",
