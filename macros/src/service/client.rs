@@ -3,7 +3,7 @@
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
-use syn::Path;
+use syn::{Path, parse_quote};
 
 use super::call::Call;
 use super::{Service, by_view};
@@ -14,7 +14,7 @@ pub(super) fn expand(service: &Service) -> TokenStream {
     let doc = format!(
         "Calls to `{ident}`: `{client}(node.client(peer))`, or `{client}(node.balanced())`."
     );
-    let (parameters, _, bounds) = generics.split_for_impl();
+    let (.., bounds) = generics.split_for_impl();
     let default = generics.params.is_empty().then(|| quote!(= #root::Client<#called>));
 
     let methods = |is_wanted: fn(&Call) -> bool| -> TokenStream {
@@ -28,6 +28,13 @@ pub(super) fn expand(service: &Service) -> TokenStream {
     let (routed, ..) = routed.split_for_impl();
     let stream_routed = service.generics_with(&quote!(StreamRoute));
     let (stream_routed, ..) = stream_routed.split_for_impl();
+    // One block serves a `Client` and its sender, so that the path `FooClient::note` is unique.
+    let mut sending = generics.clone();
+    sending.params.push(parse_quote! {
+        __C: #root::client::Route<Service = #called>
+            + ::core::borrow::Borrow<#root::Client<#called>>
+    });
+    let (sending, ..) = sending.split_for_impl();
     let by_view = by_view::expand(service, &client);
     quote! {
         #[doc = #doc]
@@ -36,10 +43,8 @@ pub(super) fn expand(service: &Service) -> TokenStream {
         #vis struct #client<__C #default>(pub __C);
         #[allow(dead_code, private_bounds)]
         impl #routed #client<__C> #bounds { #unary }
-        #[allow(dead_code)]
-        impl #parameters #client<#root::Client<#called>> #bounds { #one_way }
-        #[allow(dead_code)]
-        impl #parameters #client<#root::client::OneWaySender<#called>> #bounds { #one_way }
+        #[allow(dead_code, private_bounds)]
+        impl #sending #client<__C> #bounds { #one_way }
         #[allow(dead_code, private_bounds)]
         impl #stream_routed #client<__C> #bounds { #streaming }
         #by_view
@@ -50,7 +55,8 @@ fn method(root: &Path, call: &Call) -> TokenStream {
     let Call { ident, vis, docs, conditions, method, .. } = call;
     let (parameter, request) = call.request.of_client(root);
     let send = if call.is_one_way {
-        quote!(self.0.request::<#method>(#request).wait_and_send_one_way())
+        let client = quote!(::core::borrow::Borrow::<#root::Client<__C::Service>>::borrow(&self.0));
+        quote!(#client.request::<#method>(#request).wait_and_send_one_way())
     } else if call.wire.is_streaming() {
         quote!(#root::client::StreamRoute::route_stream::<#method>(&self.0, #request))
     } else {

@@ -1,5 +1,6 @@
 //! [`OneWaySender`]: a client that can flush its own one-way messages (`docs/protocol.md` §5.6.6).
 
+use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -81,6 +82,12 @@ impl<S> Deref for OneWaySender<S> {
     type Target = Client<S>;
 
     fn deref(&self) -> &Client<S> {
+        &self.client
+    }
+}
+
+impl<S> Borrow<Client<S>> for OneWaySender<S> {
+    fn borrow(&self) -> &Client<S> {
         &self.client
     }
 }
