@@ -286,6 +286,28 @@ fn an_old_copy_brings_back_none_of_its_own_writes_before_it_notices() {
     });
 }
 
+/// Host 2 could confirm a purge, but the others cannot compare themselves with it from before the
+/// writes until it is restored.
+#[test]
+#[ignore = "slow"]
+fn a_purge_waits_until_the_voters_have_compared_themselves() {
+    check(0..1, |world| async move {
+        let deployment = filled(&world, 3).await;
+        world.node(2).expect("it runs").add_interceptor(Role::Inbound, Refuse("roots"));
+        world.run_for(secs(1)).await;
+        put(&deployment, 100..110).await;
+        let last_night = snapshot(&deployment, 2);
+        deployment.keyspace(0).delete_many(100..110_u64, All).await.expect("all run");
+        world.run_for(secs(15)).await;
+
+        deployment.down([2], End::Crash).await;
+        deployment.disks.restore(id_of(2), last_night);
+        deployment.up([2]).await;
+        assert_eq!(settled(&deployment).await, [100; 3], "deleted keys return");
+        assert_eq!(deployment.tombstones(0).count(), 0, "purges stay blocked");
+    });
+}
+
 /// The keyspace of the keys that an [`OldVolume`] would bring back.
 pub(crate) const KEYSPACE: &str = "old";
 

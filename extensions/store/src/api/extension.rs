@@ -213,11 +213,12 @@ impl StoreExtension {
         Self::offer(node, &store)?;
         replica.report_to(node);
         node.parts().add("store", &replica);
-        node.spawn(metrics::export(replica.clone(), node));
+        node.spawn(metrics::export(replica, node));
 
         let runtime = node.runtime();
         let proposer = Proposer::new(shared.clone(), runtime.rng());
-        node.spawn(async move { _ = Janitor::new(replica).run().await });
+        let janitor = Janitor::new(shared.clone());
+        node.spawn(async move { _ = janitor.run().await });
         node.spawn(Exchanger::new(shared.clone(), runtime.rng(), watch, wakeups).run());
         node.spawn(async move { _ = proposer.run().await });
         let collecting = collector::run(shared.clone());

@@ -53,6 +53,8 @@ pub(crate) struct Exchange<'a> {
     peer: NodeId,
     terms: Terms,
     begun: Tick,
+    /// The wall time of `begun`.
+    began_at: Timestamp,
     /// The number of dropped documents that are newer than the replica's latest hand-over.
     lost: AtomicUsize,
 }
@@ -113,6 +115,8 @@ pub(crate) struct Walk {
     terms: Terms,
     /// The start of the first exchange of this walk. Later writes may be missed.
     begun: Tick,
+    /// The wall time of `begun`.
+    began_at: Timestamp,
     keyspace: String,
     /// The greatest key hash in `keyspace` that remains to be compared.
     last: u64,
@@ -183,17 +187,22 @@ impl<'a> Exchange<'a> {
         let Badge { phase, storage, roster, .. } = badge;
         let terms = Terms { epoch, phase, storage, roster, fetches: !is_handing_over, surplus };
         let transfer = Transfer::new(replica, peer, badge)?;
-        let mut exchange = Self { shared, replica, transfer, peer, terms, begun, lost: 0.into() };
+        let lost = AtomicUsize::new(0);
+        let mut exchange = Self { shared, replica, transfer, peer, terms, begun, began_at, lost };
 
         if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
             exchange.cleanse(&state, &theirs, &roots).await?;
         }
-        let begun = exchange.keyspaces(&roots).await?;
+        let walked = exchange.keyspaces(&roots).await;
+        let Walk { begun, began_at, .. } =
+            walked.inspect_err(|status| exchange.note_failure(status))?;
 
         // A hand-over fetches nothing, so it does not show that this replica has caught up.
         if is_voter && !is_handing_over {
-            if begun == exchange.begun {
-                exchange.note_complete(&state, &theirs, began_at).await?;
+            exchange.note_complete(&state, began_at);
+            // A resumed walk may have missed the documents that `theirs` is about.
+            if begun == exchange.begun && state.join.is_joining {
+                exchange.inherit_absences(&state, &theirs).await?;
             }
             shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
             shared.readiness.note_copied();
@@ -202,23 +211,29 @@ impl<'a> Exchange<'a> {
         Ok(begun)
     }
 
+    /// Lets purges go on without this exchange, if a sick peer answers but it fails once more
+    /// (PROTOCOL.md §6.5.9).
+    fn note_failure(&self, status: &Status) {
+        let is_slow = status.code == Code::DeadlineExceeded || is_unfinished(status);
+        if !is_slow && self.shared.sick_peers().contains(&self.peer) {
+            lock(&self.shared.setbacks).note_refusal(self.peer, self.began_at);
+        }
+    }
+
     /// Records that the replica has had every document which the peer held at the time `began_at`
-    /// (PROTOCOL.md §6.5.9). That does not hold after a resumed walk.
-    async fn note_complete(
-        &self,
-        before: &State,
-        theirs: &Statement,
-        began_at: Timestamp,
-    ) -> Result<(), Failure> {
+    /// (PROTOCOL.md §6.5.9).
+    fn note_complete(&self, before: &State, began_at: Timestamp) {
         let standing = &self.replica.standing;
         let roster = before.roster();
         standing.compared_at().retain(|voter, _| roster.seats(voter.id, voter.storage));
         let peer = KeeperId { id: self.peer, storage: self.terms.storage };
         standing.compared_at().insert(peer, began_at);
+    }
 
-        if !before.join.is_joining {
-            return Ok(());
-        }
+    /// Saves what the peer knows of the absent voters, unless the roster has changed meanwhile.
+    async fn inherit_absences(&self, before: &State, theirs: &Statement) -> Result<(), Failure> {
+        let standing = &self.replica.standing;
+        let roster = before.roster();
         let inherited = self.replica.amend(|state| {
             if state.roster().id() == roster.id() {
                 let _closed = standing.census(|census| census.inherit_absences(state, theirs));
@@ -293,8 +308,8 @@ impl<'a> Exchange<'a> {
 
     /// Synchronizes all keyspaces with the peer, resuming an interrupted exchange if possible.
     /// `roots` has the peer's root hashes. A refused keyspace is skipped, and its error returned
-    /// last. Otherwise returns the start of the walk.
-    async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<Tick, Status> {
+    /// last. Otherwise returns the finished walk.
+    async fn keyspaces(&self, roots: &BTreeMap<String, u64>) -> Result<Walk, Status> {
         let own = self.replica.documents.keyspaces();
         let mut walk = self.resume_or_begin_walk();
         let mut names: BTreeSet<&String> = own.iter().chain(roots.keys()).collect();
@@ -325,7 +340,7 @@ impl<'a> Exchange<'a> {
             }
         }
 
-        walk.refusal.map_or(Ok(walk.begun), Err)
+        walk.refusal.take().map_or(Ok(walk), Err)
     }
 
     /// Takes the interrupted walk with the peer if it has the same terms, or else begins a new one.
@@ -337,6 +352,7 @@ impl<'a> Exchange<'a> {
             _ => Walk {
                 terms,
                 begun: self.begun,
+                began_at: self.began_at,
                 keyspace: String::new(),
                 last: u64::MAX,
                 refusal: None,

@@ -1,13 +1,16 @@
 //! [`Horizons`]: requests the exchanges that let each voter's horizon follow the floor (PROTOCOL.md
 //! §6.5.9).
 //!
-//! An old copy keeps the purged keys beyond its horizon, which ends at the latest exchange. In a
-//! small store with the default settings, the regular exchanges are always recent enough.
+//! An old copy keeps the purged keys beyond its horizon, which ends at the latest exchange. So a
+//! voter confirms a purge only after these exchanges. In a small store with the default settings,
+//! the regular ones are always recent enough.
 
-use chinwag::Timestamp;
+use chinwag::{NodeId, Timestamp};
 
 use super::shared::Shared;
+use crate::model::lock;
 use crate::replica::Failure;
+use crate::roster::census::Census;
 
 /// The progress of purges at the last look. Exchanges are requested only when it changes, so that a
 /// peer whose exchanges do not count is not asked again and again.
@@ -40,4 +43,32 @@ impl Horizons {
         }
         Ok(())
     }
+}
+
+/// Requests the exchanges that a purge up to `horizon` still needs, and returns whether they have
+/// ended in time for the janitor's call.
+pub(super) async fn reach(shared: &Shared, horizon: Timestamp) -> Result<bool, Failure> {
+    let replica = &shared.replica;
+    for voter in replica.standing.census(|census| uncompared(shared, census, horizon))? {
+        shared.spread.request_exchange(voter);
+    }
+
+    let until = replica.node()?.now().mono + shared.config.timeout / 2;
+    let reached = shared
+        .wait_for(until, |census| uncompared(shared, census, horizon).is_empty().then_some(()));
+    Ok(reached.await?.is_some())
+}
+
+/// Returns the live voters with which no complete exchange has begun since `horizon`. One that has
+/// refused an exchange since is left out, because only a purge may be able to end its refusals.
+fn uncompared(shared: &Shared, census: &Census<'_>, horizon: Timestamp) -> Vec<NodeId> {
+    let mut uncompared = Vec::new();
+    for voter in census.voting_peers().filter_map(|peer| census.roster().keeper_id(peer.id)) {
+        let compared_at = shared.replica.standing.compared_at().get(&voter).copied();
+        let refused_at = lock(&shared.setbacks).refused_at(voter.id);
+        if compared_at.max(refused_at).unwrap_or_default() < horizon {
+            uncompared.push(voter.id);
+        }
+    }
+    uncompared
 }

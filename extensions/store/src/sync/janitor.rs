@@ -17,8 +17,9 @@ use crate::roster::census::Census;
 use crate::roster::keepers::KeeperId;
 use crate::roster::old_copy::Confirmations;
 use crate::roster::state::State;
-use crate::sync::peers;
 use crate::sync::service::StoreService;
+use crate::sync::shared::Shared;
+use crate::sync::{horizons, peers};
 
 /// The task that purges old tombstones. Every replica runs it, but only the live voter with the
 /// lowest id acts.
@@ -27,6 +28,7 @@ use crate::sync::service::StoreService;
 /// confirmed, or a call or the storage has failed.
 pub(crate) struct Janitor {
     replica: Arc<Replica>,
+    shared: Arc<Shared>,
 }
 
 /// The keys and versions of a batch of tombstones from one keyspace.
@@ -36,8 +38,8 @@ type Tombstones = Vec<(Key, Version)>;
 type Turns = BTreeMap<NodeId, ReadTurn>;
 
 impl Janitor {
-    pub(crate) const fn new(replica: Arc<Replica>) -> Self {
-        Self { replica }
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { replica: shared.replica.clone(), shared }
     }
 
     /// Runs a purge round after each `purge_interval`, until the replica is closed.
@@ -173,7 +175,8 @@ impl Janitor {
 
         // This replica confirms like every other voter: it holds the tombstones durably, and its
         // later messages get later turns.
-        let is_confirmed = replica.confirm(&badge, horizon).await.ok()?;
+        let is_confirmed = horizons::reach(&self.shared, horizon).await.ok()?
+            && replica.confirm(&badge, horizon).await.ok()?;
         if !is_confirmed {
             return None;
         }

@@ -31,7 +31,7 @@ use crate::storage::any::StorageError;
 use crate::sync::evidence::RequestId;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
 use crate::sync::shared::Shared;
-use crate::sync::{acceptor, collector};
+use crate::sync::{acceptor, collector, horizons};
 
 /// The RPC service that handles requests from other replicas.
 pub(crate) struct StoreService {
@@ -334,6 +334,9 @@ impl StoreService {
     /// (PROTOCOL.md §6.5.3).
     async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
         if !janitor.badge.counts_in(self.replica.standing.state().roster(), janitor.id) {
+            return Ok(false);
+        }
+        if !horizons::reach(&self.shared, horizon).await? {
             return Ok(false);
         }
         self.replica.confirm(&janitor.badge, horizon).await

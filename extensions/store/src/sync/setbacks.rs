@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chinwag::NodeId;
 use chinwag::protocol::time::Instant;
+use chinwag::{NodeId, Timestamp};
 
 /// The pause after one failed exchange. It doubles with each further one.
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
@@ -20,6 +20,8 @@ struct Setback {
     since: Instant,
     failed_at: Instant,
     pause: Duration,
+    /// The start of the latest exchange that failed although the sick peer answered.
+    refused_at: Option<Timestamp>,
 }
 
 impl Setbacks {
@@ -28,8 +30,20 @@ impl Setbacks {
         let earlier = self.0.get(&peer);
         let pause = earlier.map_or(PAUSE_FIRST, |setback| PAUSE_MAX.min(2 * setback.pause));
         let since = earlier.map_or(now, |setback| setback.since);
-        self.0.insert(peer, Setback { since, failed_at: now, pause });
+        let refused_at = self.refused_at(peer);
+        self.0.insert(peer, Setback { since, failed_at: now, pause, refused_at });
         now + pause
+    }
+
+    /// Records that the exchange from `began_at` has failed, although the sick `peer` answered.
+    pub(crate) fn note_refusal(&mut self, peer: NodeId, began_at: Timestamp) {
+        if let Some(setback) = self.0.get_mut(&peer) {
+            setback.refused_at = Some(began_at);
+        }
+    }
+
+    pub(crate) fn refused_at(&self, peer: NodeId) -> Option<Timestamp> {
+        self.0.get(&peer)?.refused_at
     }
 
     pub(crate) fn clear(&mut self, peer: NodeId) {
