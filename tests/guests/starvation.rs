@@ -118,9 +118,9 @@ fn a_stranger_cannot_make_a_node_believe_that_its_certificate_is_revoked() {
     check(0..1, |world| async move {
         const CERTIFICATE_REVOKED_ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 44];
 
-        let cluster = Cluster::start(&world, 1).await;
+        let cluster = Cluster::start(&world, 2).await;
         let node = &cluster.nodes[0];
-        let mut stream = world.runtime(1).connect(node.advertised_addr()).await.expect("it is up");
+        let mut stream = world.runtime(2).connect(node.advertised_addr()).await.expect("it is up");
         let alert = [IoSlice::new(&CERTIFICATE_REVOKED_ALERT)];
         poll_fn(|cx| stream.poll_write_vectored(cx, &alert)).await.expect("it has room");
 

@@ -93,7 +93,10 @@ fn a_node_answers_as_in_932c2604() {
         nodes[1].add_service(Broken).expect("added");
         let client = BrokenClient(nodes[0].client(nodes[1].id()));
         let status = client.write().await.expect_err("it always fails");
-        let headers = Vec::from_iter(status.headers().iter());
+        // That release ignores the mark of an outage, like any error of a type that it lacks.
+        assert!(status.is_outage());
+        let headers = status.headers().iter().filter(|(name, _)| *name != "error.chinwag.outage");
+        let headers = Vec::from_iter(headers);
         let mut text = format!("{:?} with {headers:?}\n", status.code);
 
         for state in ["ready", "waiting"] {

@@ -69,6 +69,7 @@ const STACK: &[&str] = &[
     "mailboxes",
     "credit",
     "readers",
+    "backpressure",
     "inbox",
     "sender",
     "outboxes",

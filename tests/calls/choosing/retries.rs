@@ -45,6 +45,12 @@ fn a_call_may_have_run_if_an_earlier_attempt_has() {
         let nodes = bare(&world, 3).await;
         nodes[1].add_service(Flaky::new(Code::ConnectionLost, 1)).expect("added");
         let client = second_then_third(&nodes[0]);
+
+        // A first node's first call by key fetches a member's table, and might ask the dead one.
+        nodes[0].add_service(Flaky::new(Code::AppError, 0)).expect("added");
+        let itself = nodes[0].group(|member| member.id.get() == 1);
+        FlakyClient(nodes[0].balanced().among(&itself).by_key([0])).work().await.expect("it works");
+
         world.now_goes_wrong().kill(2);
         world.run_for(millis(1)).await;
 
