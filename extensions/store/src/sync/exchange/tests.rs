@@ -1,4 +1,5 @@
 use chinwag::error::AddServiceError;
+use chinwag::extension::NodeExt;
 use chinwag::protocol::time::WallTime;
 use chinwag::server::{Handler, Methods};
 use chinwag::{Context, Node, Service, View};
@@ -192,7 +193,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
     check(0..5, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
         nodes[2].add_service(Refusing).expect("added");
-        nodes[2].set_metadata_entry(crate::replica::members::KEY, "2").expect("room");
+        nodes[2].set_store_entry("2").expect("room");
         let open = async |node: &Node| {
             let extension = StoreExtension::new(MemoryStorage::new())
                 .replicas_at_least(1)
@@ -222,7 +223,7 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
 fn a_document_of_tomorrow_waits_alone() {
     check(0..3, |world| async move {
         let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;
-        nodes[2].set_metadata_entry(crate::replica::members::KEY, "2").expect("room");
+        nodes[2].set_store_entry("2").expect("room");
         let open = async |node: &Node| {
             let extension = StoreExtension::new(MemoryStorage::new())
                 .replicas_at_least(1)
