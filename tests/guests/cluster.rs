@@ -117,12 +117,12 @@ impl Shop {
     /// Keeps its request, and never answers.
     #[method(name = "hold", guests)]
     pub(crate) async fn hold(&self, _body: Bytes) {
-        pending().await
+        pending::<()>().await;
     }
 
     #[method(name = "hold message", one_way, guests)]
     pub(crate) async fn hold_message(&self) {
-        pending().await
+        pending::<()>().await;
     }
 
     #[method(name = "weigh", guests)]

@@ -25,7 +25,6 @@ fn run_commands(heading: &str, folder: &Path) {
 }
 
 #[tokio::test]
-#[expect(clippy::print_stdout, reason = "a skipped test says so")]
 async fn the_guides_certificates_make_a_cluster_and_a_guest_that_can_be_revoked() {
     let openssl = Command::new("openssl").arg("version").output();
     if openssl.is_err_and(|error| error.kind() == ErrorKind::NotFound) {

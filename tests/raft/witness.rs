@@ -1,6 +1,8 @@
 //! A leave saves the state as a witness, and a program that replays the log to another state is
 //! refused.
 
+#![expect(clippy::disallowed_types, reason = "the states of users hold a `HashMap`")]
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

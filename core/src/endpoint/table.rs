@@ -290,11 +290,14 @@ impl Table {
         guest: NodeId,
         idle_since: impl Fn(ConnectionId) -> Option<Instant>,
     ) -> Result<(), NoConnection> {
+        /// A number of connections, and the test for those that count towards it.
+        type Limit<'a> = (usize, &'a dyn Fn(&Entry) -> bool);
+
         let host = self.get(id).ok_or(NoConnection::Closed)?.host();
         let per_host_max = per_host_max(self.connections_max);
 
         // The narrow limits come first, because an eviction for them also counts for the last one.
-        let limits: [(usize, &dyn Fn(&Entry) -> bool); 3] = [
+        let limits: [Limit<'_>; 3] = [
             (per_host_max / 2, &|entry| entry.guest == Some(guest)),
             (per_host_max / 2, &|entry| entry.guest.is_some() && entry.host() == host),
             (strangers_max(self.connections_max) / 2, &|entry| entry.guest.is_some()),

@@ -18,25 +18,13 @@ const RANGE_DEFAULT: (u64, u64) = (650, 850);
 const STAND_AFTER_DEFAULT: Duration = Duration::from_millis(1_320);
 
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Settings {
     election_timeout: Option<Duration>,
     pub(crate) snapshot_every: Option<u64>,
     pub(crate) may_found: Option<bool>,
     pub(crate) shard: Option<u64>,
     pub(crate) is_learner: bool,
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            election_timeout: None,
-            snapshot_every: None,
-            may_found: None,
-            shard: None,
-            is_learner: false,
-        }
-    }
 }
 
 impl Settings {

@@ -47,7 +47,7 @@ impl Asked {
             Some((Code::UnknownService, false)) => self.insert(shared, Missing::Service),
             Some((Code::UnknownMethod, false)) => self.insert(shared, Missing::Method(self.method)),
             None | Some((Code::AppError | Code::SchemaMismatch | Code::PermissionDenied, _)) => {
-                self.remove(shared)
+                self.remove(shared);
             }
             // The member has the method, and must get its calls as soon as it has started.
             Some(_) if failure.is_some_and(is_start_refusal) => self.remove(shared),
