@@ -12,7 +12,7 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::time::Instant;
 
-use crate::message::partial_outage;
+use crate::base::partial_outage;
 
 use super::balancer::CHECK_INTERVAL;
 

@@ -7,6 +7,7 @@ pub mod limits;
 #[cfg(test)]
 pub(crate) mod logged;
 pub(crate) mod observer;
+pub(crate) mod partial_outage;
 pub(crate) mod pipe;
 pub(crate) mod point;
 mod primitives;

@@ -12,6 +12,7 @@ use chinwag_core::rpc::config::ATTACHMENTS_MAX;
 use chinwag_core::rpc::{Code, Config, Headers, Status};
 
 use crate::base::caught_panic::record_caught_panic;
+use crate::base::partial_outage;
 use crate::base::runtime::BoxFuture;
 use crate::message::archive::Packed;
 use crate::message::attachments::Attachments;
@@ -41,6 +42,18 @@ impl<B> From<Status> for Response<B> {
         // Only a peer can have sent errors that do not fit. The status then goes without them.
         _ = status.add_errors_to(&mut headers);
         Self { headers, attachments: Attachments::NONE, result: Err(status) }
+    }
+}
+
+impl Answer {
+    /// Returns the answer with this node's own `refusal`, and keeps its mark of a partial outage.
+    pub(crate) fn of_refusal(refusal: Status) -> Self {
+        let has_mark = partial_outage::is_marked(&refusal);
+        let mut answer = Self::from(refusal);
+        if has_mark {
+            partial_outage::mark(&mut answer.headers);
+        }
+        answer
     }
 }
 

@@ -19,7 +19,6 @@ pub(crate) mod malformed;
 pub(crate) mod member_fault;
 pub(crate) mod method;
 pub(crate) mod mismatch;
-pub(crate) mod partial_outage;
 pub(crate) mod reply_errors;
 pub(crate) mod sealed;
 mod stored;

@@ -33,7 +33,6 @@ use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
 use crate::link::stream_halves::End;
 use crate::link::streams::RemoteEnd;
-use crate::message::partial_outage;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::notices::NOTICE_FINGERPRINT;
@@ -257,7 +256,7 @@ impl InboundCalls {
     #[cold]
     fn refuse(&self, now: Now, id: InboundId, method_id: u16, status: Status) {
         self.count_refused(RefusedCalls { method_id, code: status.code, count: 1 });
-        self.link.respond(now, id, &partial_outage::answer_with(status));
+        self.link.respond(now, id, &Answer::of_refusal(status));
     }
 
     #[inline(always)]

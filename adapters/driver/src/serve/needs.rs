@@ -8,12 +8,13 @@ use bytes::Bytes;
 use chinwag_core::id::fnv1a;
 use chinwag_core::rpc::{Code, Fingerprint, MethodName, Status};
 
+use crate::base::partial_outage;
 use crate::base::runtime::BoxFuture;
 use crate::health::condition::Conditions;
 use crate::health::refusal::{Cause, is_start_refusal};
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
-use crate::message::{member_fault, partial_outage};
+use crate::message::member_fault;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::limited::HandlerLimit;
 use crate::serve::registry::{About, RegisteredMethod};
@@ -63,7 +64,7 @@ impl RegisteredMethod for Conditional {
                 self.check_needs(&shared.conditions)
             };
             if let Err(refusal) = checked {
-                return partial_outage::answer_with(refusal);
+                return Answer::of_refusal(refusal);
             }
 
             let mut answer = self.method.clone().begin(&shared, &caller, request, body, end).await;
@@ -71,7 +72,7 @@ impl RegisteredMethod for Conditional {
             if let Some(part) = member_fault::mark(&mut answer, &self.needs)
                 && self.serves_any_method(&shared.conditions, Some(part))
             {
-                partial_outage::mark(&mut answer);
+                partial_outage::mark(&mut answer.headers);
             }
             answer
         })

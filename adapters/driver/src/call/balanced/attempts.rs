@@ -34,8 +34,9 @@ use crate::balance::balancer::RecordAge;
 use crate::base::limits::{
     BALANCED_DIAL_WAIT, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
 };
+use crate::base::partial_outage;
 use crate::health::refusal::is_start_refusal;
-use crate::message::{member_fault, partial_outage};
+use crate::message::member_fault;
 
 /// The number of members that a call may ask without using an attempt, because they are leaving.
 /// Many members may leave at once.

@@ -3,9 +3,7 @@
 //! The member goes on serving those methods, so it is still the owner of its keys. A call by key
 //! that went on to the next member would give the key a second owner.
 
-use chinwag_core::rpc::Status;
-
-use crate::message::answer::Answer;
+use chinwag_core::rpc::{Headers, Status};
 
 /// The header of a failed response. Its value is empty. A handler that returns the status of a
 /// nested call does not forward it.
@@ -19,19 +17,10 @@ pub(crate) fn marked(refusal: Status) -> Status {
     }
 }
 
-pub(crate) fn mark(answer: &mut Answer) {
+/// Adds the mark to the `headers` of a failed response.
+pub(crate) fn mark(headers: &mut Headers) {
     // If the handler has filled the headers, the error goes without the mark.
-    _ = answer.headers.set(HEADER, &[]);
-}
-
-/// Returns the answer with this node's own `refusal`, and keeps its mark.
-pub(crate) fn answer_with(refusal: Status) -> Answer {
-    let has_mark = is_marked(&refusal);
-    let mut answer = Answer::from(refusal);
-    if has_mark {
-        mark(&mut answer);
-    }
-    answer
+    _ = headers.set(HEADER, &[]);
 }
 
 /// Returns whether the member that has answered with `status` serves other methods of the service.
