@@ -33,6 +33,7 @@ use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
 use crate::link::stream_halves::End;
 use crate::link::streams::RemoteEnd;
+use crate::message::answer::Answer;
 use crate::serve::begin;
 use crate::serve::context::{Caller, InboundRequest};
 use crate::serve::notices::NOTICE_FINGERPRINT;
