@@ -105,7 +105,8 @@ fn keep_unknown_field(folder: &Path, from: &Build, to: &Build) -> Outcome {
     cluster.command(&[3], "write 1 2")?;
     cluster.command(&[3], "has 2 1")?;
 
-    cluster.stop(2)?;
+    // A leave would save the state without the alias as a witness, which refuses the next program.
+    cluster.kill(2)?;
     cluster.start(2, to)?;
     cluster.command(&[2], "has 2 1")?;
     println!("{} to {}: a field survives a program that lacks it", from.name, to.name);
