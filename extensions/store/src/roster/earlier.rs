@@ -87,8 +87,11 @@ impl Census<'_> {
     /// another roster counts as none, because it may be from before the replica was seated.
     pub(super) fn absence_reported_by(&self, peer: &Peer<'_>) -> Option<Absence> {
         let holds_roster = peer.badge().is_some_and(|badge| badge.holds(self.roster().id()));
-        let statement = peer.statement().filter(|_| holds_roster)?;
-        Some(statement.absence(self.state.me))
+        if !holds_roster {
+            return None;
+        }
+
+        Some(peer.statement()?.absence(self.state.me))
     }
 
     /// Returns the first roster for an old store, or `None` until enough of its replicas are live
