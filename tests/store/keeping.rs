@@ -310,8 +310,8 @@ fn a_replaced_host_holds_back_purges_until_it_returns_or_is_given_up() {
             leave(&deployment, 2, 0).await;
             deployment.up([2]).await;
             deployment.ready([2]).await;
-            // The replica that leads purges (the janitor) raises its purge floor above this write,
-            // although host 2 never confirms the purge.
+            // The replica that leads purges (the coordinator) raises its GC watermark above this
+            // write, although host 2 never confirms the purge.
             deployment.split(&[2], secs(10));
             world.run_for(millis(1)).await;
             deployment.keyspace(2).put("only here", "x", Local).await.expect("local");
@@ -456,7 +456,7 @@ fn writes_beside_the_last_hand_over_are_not_lost() {
 }
 
 /// The test edits the disk of host 0 as if an earlier release had led a purge there. The purge
-/// floor is raised in both cases. The tombstone remains if another voter refused the purge.
+/// watermark is raised in both cases. The tombstone remains if another voter refused the purge.
 #[test]
 #[ignore = "slow"]
 fn only_a_finished_purge_of_an_earlier_version_gives_a_keeper_up() {
@@ -471,7 +471,7 @@ fn only_a_finished_purge_of_an_earlier_version_gives_a_keeper_up() {
             deployment.down([0], End::Crash).await;
             let disk = deployment.disks.of(id(0));
             let ledger = disk.load_mark("roster").await.expect("infallible").expect("saved");
-            // The floor is the ledger's last field.
+            // The GC watermark is the ledger's last field.
             let ledger = [&ledger[..ledger.len() - 8], &version.stamp.get().to_le_bytes()].concat();
             disk.save_mark("roster", ledger.into()).await.expect("infallible");
             if has_purged {

@@ -106,7 +106,7 @@ fn an_old_copy_gives_no_wrong_answer_after_a_stop_of_all() {
 #[ignore = "slow"]
 fn a_replica_that_has_joined_since_takes_no_deleted_key_from_an_old_copy() {
     check(0..1, |world| async move {
-        // A new replica would take the seat of an absent voter in its own data centre.
+        // A new replica would take the place of an absent voter in its own data centre.
         let site = |host| if host == 2 { "west" } else { "east" };
         let shape = Shape { configure: purging_soon, site, ..Shape::new(3, 4) };
         let deployment = Deployment::start(&world, shape).await;
@@ -165,7 +165,7 @@ fn a_power_cut_during_a_purge_and_a_repair_make_no_old_copy() {
         delete_and_purge(&deployment, 0..25).await;
         deployment.keyspace(0).delete_many(25..50_u64, All).await.expect("all run");
 
-        // The janitor saves its ledger first.
+        // The purge coordinator saves its ledger first.
         let ledger = async || deployment.disks.of(id(0)).load_mark("roster").await;
         world.run_for(secs(4)).await;
         let before = ledger().await;

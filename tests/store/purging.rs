@@ -134,8 +134,8 @@ fn tombstones_are_purged_although_some_voter_is_always_absent() {
 }
 
 /// Host 0 is forgotten and still has the deleted documents. The voter on host 1 misses the purge,
-/// so its purge floor is low, and it does not know that host 0 was forgotten. Both restart behind a
-/// partition, so they reach each other first.
+/// so its GC watermark is low, and it does not know that host 0 was forgotten. Both restart behind
+/// a partition, so they reach each other first.
 #[test]
 #[ignore = "slow"]
 fn an_absent_voter_holds_back_exactly_the_tombstones_that_it_lacks() {

@@ -219,7 +219,8 @@ fn a_seated_replica_votes_although_a_voter_of_its_site_gets_sick() {
     }
 }
 
-/// A file of release 0.1.7 can have a seat without enough comparisons, and no mark `v1.vetted`.
+/// A file of release 0.1.7 can be in the roster without enough comparisons, and no mark
+/// `v1.vetted`.
 #[test]
 #[ignore = "slow"]
 fn a_seated_replica_skips_a_sick_voter_after_a_restart_only_if_it_was_vetted() {

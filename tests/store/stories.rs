@@ -375,7 +375,7 @@ fn a_clock_that_is_decades_behind_writes_nothing() {
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         keyspace.put(1, "old", All).await.expect("all are there");
         keyspace.delete(2, All).await.expect("all are there");
-        // Wait for the purge of the tombstone, which raises the purge floor.
+        // Wait for the purge of the tombstone, which raises the GC watermark.
         world.run_for(secs(20)).await;
         let behind = chinwag_sim::step_back(secs(30 * 365 * 24 * 3_600));
         world.now_goes_wrong().lasting(secs(60)).clock(2, behind);

@@ -178,8 +178,8 @@ fn a_store_of_any_release_takes_a_write_and_revives_no_key() {
     });
 }
 
-/// The voter is away during the upgrade, and loses its seat. It alone holds a document that is
-/// older than the floor.
+/// The voter is away during the upgrade, and is removed from the roster. It alone holds a document
+/// that is older than the GC watermark.
 #[test]
 #[ignore = "slow"]
 fn a_replica_without_keepers_that_was_merely_away_keeps_its_documents() {
@@ -190,7 +190,7 @@ fn a_replica_without_keepers_that_was_merely_away_keeps_its_documents() {
         assert!(purges(&deployment, 0).await);
         deployment.down(0..3, End::Crash).await;
 
-        // Without the mark of the keepers, a disk is as release 0.1.4 leaves it.
+        // Without the mark of the purge participants, a disk is as release 0.1.4 leaves it.
         for host in 0..3 {
             let mut saved = Saved::of(&deployment.disks.of(id(host))).await;
             saved.marks.retain(|(name, _)| *name != "v1.keepers");

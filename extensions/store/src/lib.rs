@@ -46,7 +46,7 @@ pub use replica::error::{
     ForgetError, IsKept, LimitError, OpenError, ReadError, RetireError, TooFew, WriteError,
 };
 pub use replica::repair::{Repaired, repair};
-pub use roster::census::ReplicaState;
+pub use roster::replica_set::ReplicaState;
 pub use storage::Storage;
 pub use storage::any::StorageError;
 pub use storage::memory::MemoryStorage;

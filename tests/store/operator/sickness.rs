@@ -36,7 +36,7 @@ enum Step {
 struct Seat {
     host: u32,
     /// Whether the host runs with the storage that the roster lists, and is not sick. It may still
-    /// be joining, so a replica that waits on its seat excuses nothing.
+    /// be joining, so a replica that waits in the roster excuses nothing.
     is_healthy: bool,
 }
 
@@ -172,7 +172,8 @@ impl Operator {
     }
 
     /// Returns the sick voters without which `host` could miss a write: all of them if no majority
-    /// is healthy, and otherwise those of its site if it has no seat and no majority there is.
+    /// is healthy, and otherwise those of its site if it is outside the roster and no majority
+    /// there is.
     fn sick_voters_needed_by(&self, host: u32, sick: &[u32]) -> Vec<u32> {
         let mut seats = self.seats(sick);
         let is_seated = seats.iter().any(|it| it.host == host && it.is_healthy);

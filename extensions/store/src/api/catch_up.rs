@@ -15,7 +15,7 @@ use tokio::task::unconstrained;
 use super::store::Store;
 use crate::model::lock;
 use crate::replica::error::{ReadError, TooFew};
-use crate::roster::census::Census;
+use crate::roster::replica_set::ReplicaSet;
 use crate::sync::exchange::{Exchange, Purpose};
 use crate::sync::selection::Access;
 use crate::sync::shared::Shared;
@@ -54,10 +54,10 @@ impl Store {
     /// Fails unless the replica is a ready voter whose count of dropped documents is `dropped`.
     pub(super) fn check_voter(&self, dropped: u64) -> Result<(), ReadError> {
         let replica = &self.shared.replica;
-        let votes = |census: &Census<'_>| {
-            census.is_alone() || (census.state.is_voting() && census.merging().is_empty())
+        let votes = |replicas: &ReplicaSet<'_>| {
+            replicas.is_alone() || (replicas.state.is_voting() && replicas.merging().is_empty())
         };
-        let is_voter = replica.standing.census(votes)?;
+        let is_voter = replica.standing.replicas(votes)?;
         if !is_voter || !self.is_ready() {
             return Err(ReadError::NotReady);
         }

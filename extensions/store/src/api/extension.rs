@@ -16,8 +16,8 @@ use crate::model::config::Config;
 use crate::replica::{OpenError, Replica};
 use crate::storage::Storage;
 use crate::storage::any::AnyStorage;
+use crate::sync::coordinator::PurgeCoordinator;
 use crate::sync::exchanger::Exchanger;
-use crate::sync::janitor::Janitor;
 use crate::sync::proposer::Proposer;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
@@ -236,8 +236,8 @@ impl StoreExtension {
 
         let runtime = node.runtime();
         let proposer = Proposer::new(shared.clone(), runtime.rng());
-        let janitor = Janitor::new(shared.clone());
-        node.spawn(async move { _ = janitor.run().await });
+        let coordinator = PurgeCoordinator::new(shared.clone());
+        node.spawn(async move { _ = coordinator.run().await });
         node.spawn(Exchanger::new(shared.clone(), runtime.rng(), watch, wakeups).run());
         node.spawn(async move { _ = proposer.run().await });
         let collecting = collector::run(shared.clone());

@@ -15,7 +15,7 @@ use crate::model::limits::KEYSPACE_LEN_MAX;
 use crate::model::stats::Stats;
 use crate::replica::condition::End;
 use crate::replica::error::{ForgetError, LimitError, ReadError, RetireError};
-use crate::roster::census::ReplicaState;
+use crate::roster::replica_set::ReplicaState;
 use crate::sync::departure;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
@@ -68,7 +68,7 @@ impl Store {
     /// here.
     pub fn roster(&self) -> BTreeMap<NodeId, ReplicaState> {
         let replica = &self.shared.replica;
-        let Ok(mut states) = replica.standing.census(|census| census.states()) else {
+        let Ok(mut states) = replica.standing.replicas(|replicas| replicas.states()) else {
             return BTreeMap::new();
         };
         let own = if self.is_joining() { ReplicaState::Joining } else { ReplicaState::Ready };
@@ -87,7 +87,7 @@ impl Store {
     /// [`pending_hand_overs`](Self::pending_hand_overs) instead.
     pub fn missing(&self) -> Vec<NodeId> {
         let standing = &self.shared.replica.standing;
-        standing.census(|census| Vec::from_iter(census.counted_absentees())).unwrap_or_default()
+        Vec::from_iter(standing.replicas(|set| set.counted_absentees()).unwrap_or_default())
     }
 
     /// Returns the replicas that have left or stopped without finishing a hand-over, voters or not,
@@ -102,7 +102,7 @@ impl Store {
     /// So first wait until [`roster`](Self::roster) shows it as left or removed.
     pub fn pending_hand_overs(&self) -> Vec<NodeId> {
         let standing = &self.shared.replica.standing;
-        standing.census(|census| census.pending_hand_overs()).unwrap_or_default()
+        standing.replicas(|replicas| replicas.pending_hand_overs()).unwrap_or_default()
     }
 
     /// Removes a replica that is gone for good, so that it no longer counts for consistency levels
@@ -197,12 +197,12 @@ impl Store {
     pub async fn ready(&self) -> Result<(), ReadError> {
         loop {
             // The wait begins before the check, so that a change between the two is not missed.
-            let stirred = self.shared.replica.standing.stirred();
+            let changed = self.shared.replica.standing.changed();
             if self.is_ready() {
                 return Ok(());
             }
             drop(self.shared.replica.node_for_user().await?);
-            stirred.await;
+            changed.await;
         }
     }
 
@@ -219,12 +219,8 @@ impl Store {
         if !standing.is_joining() {
             return false;
         }
-        if !self.is_ready() {
-            return true;
-        }
 
-        let is_alone = standing.census(|census| census.is_alone()).unwrap_or(false);
-        !is_alone
+        !self.is_ready() || !standing.is_alone()
     }
 
     pub(super) fn remove_services(node: &Node) {

@@ -13,16 +13,16 @@ use chinwag::{Context, Node, Service, Status, Timestamp, View};
 
 use crate::model::lock;
 use crate::replica::wire::{
-    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, FreshnessClaim, MergeKeepers,
-    Named, Purge, Read, ReadReply, ReadTurn, Replicate, ReplicateReply, Roots, RootsReply, Scan,
-    Scanned, Ticket,
+    Compare, Compared, Confirm, Confirmed, Doc, Fetch, Fetched, MergeRecords, Named, Purge,
+    PurgeToken, RawFreshness, Read, ReadReply, Replicate, ReplicateReply, Roots, RootsReply, Scan,
+    Scanned, Seqno,
 };
 use crate::replica::{OpenError, Replica, members};
 use crate::roster::StorageId;
-use crate::roster::badge::{self, Badge, Phase};
-use crate::roster::claims::{StampClaim, later};
-use crate::roster::keepers::{KeepersClaim, RecordClaim};
-use crate::roster::ledger::{self, AbsenceClaim, LedgerClaim};
+use crate::roster::ledger::{self, RawLedger, RawMissedPurges};
+use crate::roster::participants::{RawRecord, RawRecords};
+use crate::roster::raw::{RawStamp, later};
+use crate::roster::summary::{self, Phase, ReplicaSummary};
 use crate::sync::peers;
 use crate::sync::service::StoreService;
 
@@ -60,7 +60,7 @@ type Draw = Box<dyn FnMut(u64) -> u64 + Send>;
 impl Liar {
     /// Makes `node` appear as a replica and answer the store's requests with random replies.
     ///
-    /// The node has a seat with `storage`. `draw(n)` supplies each random choice, in `0..n`.
+    /// The node is in the roster with `storage`. `draw(n)` supplies each random choice, in `0..n`.
     /// `honest` lists the real replicas, to which the liar later sends requests.
     fn join(
         node: &Node,
@@ -97,46 +97,46 @@ impl Liar {
             (lies.honest[to].me, lies.index(9), lies.keyspace())
         });
         let client = node.client::<StoreService>(to).timeout(PATIENCE);
-        let badge = self.draw(Lies::badge);
+        let summary = self.draw(Lies::summary);
         let _answer = match what {
-            0 => peers::send(&client, &self.draw(|lies| replicate(lies, keyspace)), badge)
+            0 => peers::send(&client, &self.draw(|lies| replicate(lies, keyspace)), summary)
                 .await
                 .map(drop),
             1 => {
                 let keys = self.draw(|lies| lies.some(4, Lies::named));
-                peers::send(&client, &Read { keyspace, keys }, badge).await.map(drop)
+                peers::send(&client, &Read { keyspace, keys }, summary).await.map(drop)
             }
             2 => {
-                let roster = self.draw(Lies::roster);
-                peers::send(&client, &Roots { roster }, badge).await.map(drop)
+                let ledger = self.draw(Lies::ledger);
+                peers::send(&client, &Roots { ledger }, summary).await.map(drop)
             }
             3 => {
                 let ranges = self.draw(|lies| lies.some(70, Lies::range));
-                peers::send(&client, &Compare { keyspace, ranges }, badge).await.map(drop)
+                peers::send(&client, &Compare { keyspace, ranges }, summary).await.map(drop)
             }
-            4 => peers::send(&client, &self.draw(|lies| fetch(lies, keyspace)), badge)
+            4 => peers::send(&client, &self.draw(|lies| fetch(lies, keyspace)), summary)
                 .await
                 .map(drop),
-            5 => peers::send(&client, &self.draw(|lies| confirm(lies, keyspace)), badge)
+            5 => peers::send(&client, &self.draw(|lies| confirm(lies, keyspace)), summary)
                 .await
                 .map(drop),
-            6 => {
-                peers::send(&client, &self.draw(|lies| scan(lies, keyspace)), badge).await.map(drop)
-            }
+            6 => peers::send(&client, &self.draw(|lies| scan(lies, keyspace)), summary)
+                .await
+                .map(drop),
             8 => {
-                let keepers = KeepersClaim(self.draw(|lies| lies.some(2, Lies::keeper)));
-                peers::send(&client, &MergeKeepers { keepers }, badge).await.map(drop)
+                let participants = RawRecords(self.draw(|lies| lies.some(2, Lies::raw_record)));
+                peers::send(&client, &MergeRecords { participants }, summary).await.map(drop)
             }
-            _ => peers::send(&client, &self.draw(|lies| purge(lies, keyspace)), badge)
+            _ => peers::send(&client, &self.draw(|lies| purge(lies, keyspace)), summary)
                 .await
                 .map(drop),
         };
     }
 
-    /// Sets a badge on the reply to `cx`, and returns the locked generator for its body.
+    /// Sets a summary on the reply to `cx`, and returns the locked generator for its body.
     fn answer(&self, cx: &Context) -> MutexGuard<'_, Lies> {
         let mut lies = lock(&self.0);
-        cx.set_header(badge::HEADER, &lies.badge().to_header()).expect("it is short");
+        cx.set_header(summary::HEADER, &lies.summary().to_header()).expect("it is short");
         lies
     }
 
@@ -201,22 +201,22 @@ impl Lies {
         if self.is() { 1 + self.below(self.honest.len() as u64 + 3) } else { self.number() }
     }
 
-    fn turn(&mut self) -> ReadTurn {
+    fn seqno(&mut self) -> Seqno {
         let epoch = if self.is() { self.epoch } else { self.number() };
-        ReadTurn { epoch, count: self.number() }
+        Seqno { epoch, count: self.number() }
     }
 
-    /// Returns a badge with the roster and keepers of an honest replica, so that the liar's answers
-    /// count. Its phase is random.
-    fn badge(&mut self) -> Badge {
+    /// Returns a summary with the roster and participants of an honest replica, so that the liar's
+    /// answers count. Its phase is random.
+    fn summary(&mut self) -> ReplicaSummary {
         let phase = [Phase::Joining, Phase::Behind, Phase::Ready, Phase::Ready][self.index(4)];
         let model = self.index(self.honest.len());
-        Badge { phase, storage: self.storage, ..self.honest[model].standing.badge() }
+        ReplicaSummary { phase, storage: self.storage, ..self.honest[model].standing.summary() }
     }
 
-    fn origin(&mut self) -> FreshnessClaim {
-        let ticket = Ticket { epoch: self.number(), purges: self.number() };
-        FreshnessClaim { turn: self.turn().into(), cleansed: self.number().into(), ticket }
+    fn freshness(&mut self) -> RawFreshness {
+        let token = PurgeToken { epoch: self.number(), purges: self.number() };
+        RawFreshness { seqno: self.seqno(), generation: self.number().into(), token }
     }
 
     fn key(&mut self) -> Vec<u8> {
@@ -236,7 +236,7 @@ impl Lies {
         }
     }
 
-    fn version(&mut self) -> (StampClaim, u64) {
+    fn version(&mut self) -> (RawStamp, u64) {
         // Half of the timestamps are plausible, so that receivers may accept them and they win.
         let stamp = if self.is() { self.stamp() } else { self.number() };
         (stamp.into(), self.node())
@@ -268,47 +268,55 @@ impl Lies {
         Named { key: self.key(), stamp, node }
     }
 
-    fn absence(&mut self) -> AbsenceClaim {
-        AbsenceClaim { generation: self.number().into(), horizon: self.number().into() }
+    fn missed(&mut self) -> RawMissedPurges {
+        RawMissedPurges { generation: self.number().into(), horizon: self.number().into() }
     }
 
-    fn keeper(&mut self) -> RecordClaim {
-        RecordClaim {
+    fn raw_record(&mut self) -> RawRecord {
+        RawRecord {
             id: self.node(),
             storage: self.number(),
-            term: self.number().into(),
+            session: self.number().into(),
             unsettled: self.number().into(),
             since: self.stamp(),
             handed_over: self.number().into(),
-            released: self.number().into(),
-            admitted: self.number().into(),
+            deregistered: self.number().into(),
+            promoted: self.number().into(),
             roster: self.number(),
-            origin: self.number(),
-            site: self.number(),
+            lineage: self.number(),
+            dc: self.number(),
         }
     }
 
-    fn roster(&mut self) -> LedgerClaim {
+    fn ledger(&mut self) -> RawLedger {
         if self.is() {
             // A false claim that passes every bounds check.
             let stamp = self.stamp().min(later(self.wall, HOUR).get());
             let generation = 1 + self.below(9);
-            let lie = AbsenceClaim { generation: generation.into(), horizon: stamp.into() };
+            let lie = RawMissedPurges { generation: generation.into(), horizon: stamp.into() };
             let members = (1..=self.honest.len() as u64 + 3).map(|id| (id, lie)).collect();
-            let cleansed = generation.into();
+            let generation = generation.into();
             let wall = WallTime::from_nanos(self.number()).into();
-            let floor = self.stamp().min(later(self.wall, HOUR / 3_600).get()).into();
+            let watermark = self.stamp().min(later(self.wall, HOUR / 3_600).get()).into();
             let left = self.some(4, Self::node);
-            let is_cleansed = self.is();
-            return LedgerClaim { members, left, rest: lie, is_cleansed, cleansed, floor, wall };
+            let has_latest_generation = self.is();
+            return RawLedger {
+                members,
+                left,
+                rest: lie,
+                has_latest_generation,
+                generation,
+                watermark,
+                wall,
+            };
         }
-        LedgerClaim {
-            members: self.some(9, |lies| (lies.node(), lies.absence())),
+        RawLedger {
+            members: self.some(9, |lies| (lies.node(), lies.missed())),
             left: self.some(9, Self::node),
-            rest: self.absence(),
-            is_cleansed: self.is(),
-            cleansed: self.number().into(),
-            floor: self.number().into(),
+            rest: self.missed(),
+            has_latest_generation: self.is(),
+            generation: self.number().into(),
+            watermark: self.number().into(),
             wall: WallTime::from_nanos(self.number()).into(),
         }
     }
@@ -341,9 +349,9 @@ impl Service for Liar {
 impl Handler<Replicate> for Liar {
     async fn handle(&self, cx: &Context, _: View<Replicate>) -> Result<ReplicateReply, Status> {
         let mut lies = self.answer(cx);
-        let ticket = Ticket { epoch: lies.number(), purges: lies.number() };
+        let token = PurgeToken { epoch: lies.number(), purges: lies.number() };
         Ok(match lies.index(5) {
-            0 => ReplicateReply::Stale { ticket },
+            0 => ReplicateReply::Stale { token },
             1 => ReplicateReply::Forgotten,
             2 => ReplicateReply::Full,
             _ => ReplicateReply::Kept { newer: u32::try_from(lies.number() >> 32).unwrap_or(0) },
@@ -354,10 +362,10 @@ impl Handler<Replicate> for Liar {
 impl Handler<Read> for Liar {
     async fn handle(&self, cx: &Context, _: View<Read>) -> Result<ReadReply, Status> {
         let mut lies = self.answer(cx);
-        let origin = lies.origin();
+        let freshness = lies.freshness();
         let answered = lies.small();
         let newer = lies.some(3, Lies::doc);
-        Ok(ReadReply { origin, answered, newer, older: lies.some(3, Lies::small) })
+        Ok(ReadReply { freshness, answered, newer, older: lies.some(3, Lies::small) })
     }
 }
 
@@ -365,8 +373,8 @@ impl Handler<Roots> for Liar {
     async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
         let mut lies = self.answer(cx);
         cx.set_header(ledger::HEADER, &lies.header()).expect("it is short");
-        let roster = lies.roster();
-        Ok(RootsReply { roster, roots: lies.some(3, |lies| (lies.keyspace(), lies.number())) })
+        let ledger = lies.ledger();
+        Ok(RootsReply { ledger, roots: lies.some(3, |lies| (lies.keyspace(), lies.number())) })
     }
 }
 
@@ -389,7 +397,7 @@ impl Handler<Fetch> for Liar {
         let mut lies = self.answer(cx);
         let at = lies.small();
         let more = lies.is().then(|| (at, lies.is().then(|| lies.key())));
-        Ok(Fetched { origin: lies.origin(), documents: lies.some(4, Lies::doc), more })
+        Ok(Fetched { freshness: lies.freshness(), documents: lies.some(4, Lies::doc), more })
     }
 }
 
@@ -398,7 +406,7 @@ impl Handler<Scan> for Liar {
         let mut lies = self.answer(cx);
         let last = lies.is().then(|| lies.key());
         let total = lies.number();
-        Ok(Scanned { origin: lies.origin(), documents: lies.some(4, Lies::doc), last, total })
+        Ok(Scanned { freshness: lies.freshness(), documents: lies.some(4, Lies::doc), last, total })
     }
 }
 
@@ -406,12 +414,17 @@ impl Handler<Confirm> for Liar {
     async fn handle(&self, cx: &Context, _: View<Confirm>) -> Result<Confirmed, Status> {
         // A voter that confirms a purge could undo that delete (PROTOCOL.md §6.6.3).
         let mut lies = lock(&self.0);
-        let badge = Badge { phase: Phase::Joining, ..lies.badge() };
-        cx.set_header(badge::HEADER, &badge.to_header()).expect("it is short");
+        let summary = ReplicaSummary { phase: Phase::Joining, ..lies.summary() };
+        cx.set_header(summary::HEADER, &summary.to_header()).expect("it is short");
 
-        let ticket = Ticket { epoch: lies.number(), purges: lies.number() };
-        let stale = lies.is().then_some(ticket);
-        Ok(Confirmed { is_held: lies.is(), stale, origin: lies.origin(), roster: lies.roster() })
+        let token = PurgeToken { epoch: lies.number(), purges: lies.number() };
+        let stale = lies.is().then_some(token);
+        Ok(Confirmed {
+            is_held: lies.is(),
+            stale,
+            freshness: lies.freshness(),
+            ledger: lies.ledger(),
+        })
     }
 }
 
@@ -422,7 +435,7 @@ impl Handler<Purge> for Liar {
 }
 
 fn replicate(lies: &mut Lies, keyspace: String) -> Replicate {
-    Replicate { origin: lies.origin(), keyspace, documents: lies.some(4, Lies::doc) }
+    Replicate { freshness: lies.freshness(), keyspace, documents: lies.some(4, Lies::doc) }
 }
 
 fn fetch(lies: &mut Lies, keyspace: String) -> Fetch {
@@ -434,15 +447,15 @@ fn scan(lies: &mut Lies, keyspace: String) -> Scan {
 }
 
 fn confirm(lies: &mut Lies, keyspace: String) -> Confirm {
-    let origin = lies.origin();
+    let freshness = lies.freshness();
     let tombstones = lies.some(4, Lies::deleted);
-    let without = lies.some(6, |lies| (lies.node(), lies.absence()));
-    Confirm { origin, keyspace, tombstones, without }
+    let without = lies.some(6, |lies| (lies.node(), lies.missed()));
+    Confirm { freshness, keyspace, tombstones, without }
 }
 
 fn purge(lies: &mut Lies, keyspace: String) -> Purge {
     let tombstones = lies.some(4, Lies::named);
-    Purge { keyspace, tombstones, turns: lies.some(6, |lies| (lies.node(), lies.turn().into())) }
+    Purge { keyspace, tombstones, seqnos: lies.some(6, |lies| (lies.node(), lies.seqno())) }
 }
 
 #[cfg(test)]

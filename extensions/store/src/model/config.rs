@@ -25,7 +25,7 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    /// Returns the time after which an absent replica loses its vote, and may be released.
+    /// Returns the time after which an absent replica loses its vote, and may be deregistered.
     pub(crate) fn absence_max(&self) -> Duration {
         self.forget_after.unwrap_or(WEEK)
     }

@@ -100,8 +100,8 @@ pub const STAMP_SENT_MAX: Duration = Duration::from_secs(24 * 3_600 - 60);
 /// How far a wall clock may be from the clocks of most other replicas before writes are refused. It
 /// covers a clock that mistakes local time for UTC by up to 12 hours.
 ///
-/// It also limits how far a peer's horizon or floor (timestamps up to which tombstones were purged)
-/// may be ahead of the receiver's wall clock.
+/// It also limits how far a peer's horizon or GC watermark (timestamps up to which tombstones were
+/// purged) may be ahead of the receiver's wall clock.
 pub const CLOCK_APART_MAX: Duration = Duration::from_secs(12 * 3_600);
 
 /// The last wall-clock reading at which writes are accepted: the year 2100, 12 years before the

@@ -1,4 +1,7 @@
 //! [`Range`]: a node of the Merkle tree over key hashes, and the hash functions of that tree.
+//!
+//! A range is an interval of key hashes, which splits into 16 children. Its *sum* adds up the
+//! hashes of its keys and versions.
 
 use chinwag::protocol::id::fnv1a;
 use chinwag::protocol::rng::mix;

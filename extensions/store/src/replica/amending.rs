@@ -1,8 +1,8 @@
-//! Changes the replica's saved [`State`], and logs the changes that matter to an operator.
+//! Changes the replica's [`SavedState`], and logs the changes that matter to an operator.
 //!
 //! - To *amend* the state is to change a copy, save it, and only then show it to other tasks.
 //! - A *review* brings the state's records of live, absent and removed replicas up to date with the
-//!   census.
+//!   replica set.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -13,17 +13,17 @@ use chinwag::{NodeId, Status, Timestamp};
 
 use super::{Failure, Replica, members};
 use crate::roster::Roster;
-use crate::roster::badge::Badge;
-use crate::roster::claims::Bounds;
-use crate::roster::ledger::{ArchivedLedgerClaim, HEADER, Statement};
-use crate::roster::state::State;
+use crate::roster::ledger::{ArchivedRawLedger, HEADER, PeerLedger};
+use crate::roster::raw::Bounds;
+use crate::roster::state::SavedState;
+use crate::roster::summary::ReplicaSummary;
 
 impl Replica {
     /// Applies `change` to a copy of the state, saves the copy, and returns the result of `change`.
     /// Other tasks see the new state only once it is durable.
     pub(crate) async fn amend<T>(
         &self,
-        change: impl FnOnce(&mut State) -> T + Send,
+        change: impl FnOnce(&mut SavedState) -> T + Send,
     ) -> Result<T, Failure> {
         let mut amendment = self.standing.begin_amendment().await;
         let result = change(&mut amendment.after);
@@ -39,7 +39,7 @@ impl Replica {
     }
 
     /// Logs a new roster, a roster that may lack writes, an old copy, and the end of joining.
-    fn log_changes(&self, before: &State, after: &State) {
+    fn log_changes(&self, before: &SavedState, after: &SavedState) {
         let local = self.me;
         let roster = after.roster();
 
@@ -47,7 +47,7 @@ impl Replica {
             let number = roster.id().number;
             tracing::info!(target: "chinwag::store", %local, number, "the voters are {roster}");
         }
-        if before.roster().exists() && roster.id().origin != before.roster().id().origin {
+        if before.roster().exists() && roster.id().lineage != before.roster().id().lineage {
             tracing::warn!(
                 target: "chinwag::store",
                 %local,
@@ -55,7 +55,7 @@ impl Replica {
                  missing replicas hold are lost until they return",
             );
         }
-        if before.is_voting() && after.is_seated() && !after.ledger.is_cleansed() {
+        if before.is_voting() && after.is_in_roster() && !after.ledger.has_latest_generation() {
             tracing::warn!(
                 target: "chinwag::store",
                 %local,
@@ -72,7 +72,7 @@ impl Replica {
     /// Applies `change` to the state, reviews the result, and saves both together.
     pub(crate) async fn review_after(
         &self,
-        change: impl FnOnce(&mut State) + Send,
+        change: impl FnOnce(&mut SavedState) + Send,
     ) -> Result<(), Failure> {
         let reviewed = self.amend(|state| {
             change(state);
@@ -80,20 +80,19 @@ impl Replica {
             let Ok(node) = self.node() else { return };
             let wall = node.now().wall;
             let leavers = members::leavers(&node);
-            *state =
-                self.standing.census_of(&node, state, |census| census.reviewed(wall, &leavers));
+            *state = self.standing.replicas_in(&node, state, |set| set.reviewed(wall, &leavers));
         });
         reviewed.await
     }
 
-    /// Confirms a purge as [`State::handle_confirm`] does, and counts that in the same save.
+    /// Confirms a purge as [`SavedState::handle_confirm`] does, and counts that in the same save.
     pub(crate) async fn confirm(
         &self,
-        janitor: &Badge,
+        coordinator: &ReplicaSummary,
         horizon: Timestamp,
     ) -> Result<bool, Failure> {
         let confirmed = self.amend(|state| {
-            let is_confirmed = state.handle_confirm(janitor, horizon);
+            let is_confirmed = state.handle_confirm(coordinator, horizon);
             if is_confirmed {
                 self.count_confirmation(state);
             }
@@ -104,10 +103,10 @@ impl Replica {
 
     /// Raises the generation in `state`, which is then later than that of any copy of the storage
     /// without the confirmed tombstones (PROTOCOL.md §6.5.9).
-    pub(crate) fn count_confirmation(&self, state: &mut State) {
+    pub(crate) fn count_confirmation(&self, state: &mut SavedState) {
         let Ok(node) = self.node() else { return };
-        state.ledger.cleansed =
-            self.standing.census_of(&node, state, |census| census.next_generation());
+        state.ledger.generation =
+            self.standing.replicas_in(&node, state, |replicas| replicas.next_generation());
     }
 
     /// Adopts a roster if it is newer than the saved one (PROTOCOL.md §6.8.1).
@@ -118,43 +117,42 @@ impl Replica {
         self.review_after(|state| state.handle_roster(roster)).await
     }
 
-    /// Saves the first term of a new replica, which is about to take a write or to vote. Does
+    /// Saves the first session of a new replica, which is about to take a write or to vote. Does
     /// nothing for any other replica (PROTOCOL.md §6.10.1).
-    pub(crate) async fn become_keeper(&self) -> Result<(), Failure> {
+    pub(crate) async fn become_participant(&self) -> Result<(), Failure> {
         if self.standing.is_new() {
             let wall = self.node()?.now().wall;
             // The future is boxed, because it is rare and would enlarge that of every write.
-            Box::pin(self.amend(|state| state.begin_first_term(wall))).await?;
+            Box::pin(self.amend(|state| state.begin_first_session(wall))).await?;
         }
         Ok(())
     }
 
     /// Validates the ledger that `peer` has sent, records it with the peer's clock reading, and
-    /// updates the saved state from it. Returns the validated ledger and the peer's badge.
+    /// updates the saved state from it. Returns the validated ledger and the peer's summary.
     pub(crate) async fn handle_ledger(
         &self,
         peer: NodeId,
-        claim: &ArchivedLedgerClaim,
+        raw: &ArchivedRawLedger,
         headers: &Headers,
-    ) -> Result<(Arc<Statement>, Badge), Status> {
+    ) -> Result<(Arc<PeerLedger>, ReplicaSummary), Status> {
         // Record the clock before validating: if the local clock is wrong, validation may fail, and
         // this reading reveals the cause.
         let now = self.node()?.now();
-        self.standing.note_clock(peer, now.mono, claim.wall.reading());
+        self.standing.note_clock(peer, now.mono, raw.wall.reading());
 
         let header = headers.get(HEADER).unwrap_or_default();
-        let statement = self.checked(claim.check(&Bounds::at(now.wall), header))?;
-        let statement = Arc::new(statement);
-        let badge = self.checked(Badge::of(headers))?;
+        let ledger = self.checked(raw.check(&Bounds::at(now.wall), header))?;
+        let ledger = Arc::new(ledger);
+        let summary = self.checked(ReplicaSummary::of(headers))?;
         self.standing.drop_clocks_of_absent_peers();
-        self.standing.hear(peer, badge, Some(statement.clone()))?;
+        self.standing.hear(peer, summary, Some(ledger.clone()))?;
 
         let informed = self.review_after(|state| {
             let Ok(node) = self.node() else { return };
-            *state =
-                self.standing.census_of(&node, state, |census| census.informed(peer, &statement));
+            *state = self.standing.replicas_in(&node, state, |set| set.informed(peer, &ledger));
         });
         informed.await?;
-        Ok((statement, badge))
+        Ok((ledger, summary))
     }
 }

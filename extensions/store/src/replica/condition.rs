@@ -64,11 +64,11 @@ impl Replica {
     /// because calls would get wrong answers while it waited for the disk.
     async fn watch_for_store(&self, condition: &Condition) {
         loop {
-            let stirred = self.standing.stirred();
+            let changed = self.standing.changed();
             if self.settle_grace(condition) {
                 return;
             }
-            stirred.await;
+            changed.await;
         }
     }
 
@@ -79,7 +79,7 @@ impl Replica {
             return true;
         }
 
-        match self.standing.census(|census| census.needs_first_copy()) {
+        match self.standing.replicas(|replicas| replicas.needs_first_copy()) {
             Ok(true) => {
                 condition.set_grace(Grace::OneWay);
                 true
@@ -93,7 +93,7 @@ impl Replica {
     pub(crate) fn set_ready(&self) {
         self.standing.note_ready();
         self.report();
-        self.standing.stir();
+        self.standing.notify_change();
     }
 
     /// Records a stall as a failure, and clears a failure once a write succeeds in time. Waits for

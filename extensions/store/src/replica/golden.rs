@@ -2,7 +2,7 @@
 
 use chinwag::{Bytes, Timestamp, View, body};
 
-use super::wire::{AskReceipts, Named, ReadTurn, ReceiptsReply};
+use super::wire::{AskReceipts, Named, ReceiptsReply, Seqno};
 
 fn read(file: &str) -> Bytes {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/cf7fada8/store");
@@ -13,7 +13,7 @@ fn read(file: &str) -> Bytes {
 fn a_request_for_receipts_is_read_whole_and_written_alike() {
     let recorded = read("receipts-request.bin");
     let asked = View::<AskReceipts>::new(recorded.clone()).expect("it is valid");
-    assert_eq!((asked.keeper().id.get(), asked.keeper().storage.0), (3, 1 << 40));
+    assert_eq!((asked.replica_id().id.get(), asked.replica_id().storage.0), (3, 1 << 40));
 
     let stamp = Timestamp::from_raw(1 << 50).into();
     let tombstones = vec![Named { key: b"alan".to_vec(), stamp, node: 2 }];
@@ -24,11 +24,11 @@ fn a_request_for_receipts_is_read_whole_and_written_alike() {
 #[test]
 fn receipts_are_read_whole_and_written_alike() {
     let recorded = read("receipts-reply.bin");
-    let turn = ReadTurn { epoch: 1 << 45, count: 9 };
+    let seqno = Seqno { epoch: 1 << 45, count: 9 };
     let reply = View::<Option<ReceiptsReply>>::new(recorded.clone()).expect("it is valid");
     let reply = reply.as_ref().expect("the keeper is known");
-    assert_eq!((&reply.are_held[..], reply.turn.of_sender()), (&[true, false][..], turn));
+    assert_eq!((&reply.are_held[..], reply.seqno.check()), (&[true, false][..], seqno));
 
-    let reply = Some(ReceiptsReply { are_held: vec![true, false], turn: turn.into() });
+    let reply = Some(ReceiptsReply { are_held: vec![true, false], seqno });
     assert_eq!(body::encode(&reply).expect("encoded"), recorded);
 }

@@ -11,7 +11,7 @@ use chinwag::cluster::{Snapshot, State};
 use chinwag::server::Caller;
 use chinwag::{Member, Node, NodeId};
 
-use crate::roster::census::{Heard, Peer};
+use crate::roster::replica_set::{LivePeer, PeerReport};
 
 /// The key of the metadata entry that says that a member is a replica.
 pub(crate) const KEY: &str = "store";
@@ -30,14 +30,16 @@ pub(crate) fn entry(member: &Member) -> Option<&str> {
     member.metadata.get(KEY).filter(|value| value.len() == 1)
 }
 
-/// Builds a `Peer` from a member's metadata and the status that its current process has reported in
-/// `heard`. Returns `None` if the member is not a replica.
-pub(crate) fn peer<'a>(member: &'a Member, heard: &'a BTreeMap<NodeId, Heard>) -> Option<Peer<'a>> {
-    let entry = entry(member)?;
-    Some(Peer {
+/// Builds a `LivePeer` from a member's metadata and the status that its current process has
+/// reported in `heard`. Returns `None` if the member is not a replica.
+pub(crate) fn peer<'a>(
+    member: &'a Member,
+    heard: &'a BTreeMap<NodeId, PeerReport>,
+) -> Option<LivePeer<'a>> {
+    Some(LivePeer {
         id: member.id,
         data_center: member.data_center(),
-        says_joining: entry == value(true),
+        says_joining: entry(member)? == value(true),
         heard: heard.get(&member.id).filter(|heard| heard.epoch == member.epoch.get()),
     })
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Disk`] | calls the storage, and notices when it fails, hangs or is slow |
 //! | [`Documents`] | keeps the indexes, the read cache and the watchers in step with the storage |
-//! | [`GroupStanding`] | saves the replica's place in the group, and knows the other replicas |
+//! | [`ReplicaStanding`] | saves the replica's place in the group, and knows the other replicas |
 //!
 //! The documents and the standing both use the disk, and do not know each other.
 //! `Replica` has the operations that need several parts: [`writing`], [`purging`], [`reading`],
@@ -20,8 +20,8 @@
 //! Each part lists its own locks. Between the parts, these rules hold:
 //!
 //! 1. A user's write first takes its permit from the disk's queue. Every write then takes its
-//!    memory from the documents, and only then the standing's `saving` or the documents' `gate`.
-//! 2. No task holds both `gate` and `saving`. Either may be held while a mutex of any part is
+//!    memory from the documents, and only then the standing's `saving` or the documents' `fence`.
+//! 2. No task holds both `fence` and `saving`. Either may be held while a mutex of any part is
 //!    taken.
 //! 3. No other lock is taken while `counters` is held.
 
@@ -50,14 +50,14 @@ use chinwag::{Node, NodeId, NodeRuntime, Status};
 use crate::model::config::Config;
 use crate::model::lock;
 use crate::model::stats::Stats;
-use crate::roster::claims::{Bounds, Invalid};
+use crate::roster::raw::{Bounds, Invalid};
 use crate::storage::any::AnyStorage;
 
 use cluster_name::ClusterName;
 use disk::Disk;
 use documents::Documents;
 pub(crate) use error::{Failure, OpenError};
-use standing::GroupStanding;
+use standing::ReplicaStanding;
 
 /// The local copy of the store. Tasks and handlers share it. It does not keep its node alive.
 pub(crate) struct Replica {
@@ -65,7 +65,7 @@ pub(crate) struct Replica {
     pub(crate) config: Config,
     pub(crate) disk: Arc<Disk>,
     pub(crate) documents: Documents,
-    pub(crate) standing: GroupStanding,
+    pub(crate) standing: ReplicaStanding,
     cluster_name: ClusterName,
     /// The statistics. The disk shares them, to count the errors of the storage.
     counters: Arc<Mutex<Stats>>,
@@ -86,16 +86,16 @@ impl Replica {
         let keyspaces = storage.keyspaces().await.map_err(OpenError::Storage)?;
         let state = standing::load(node, &*storage, keyspaces.is_empty()).await?;
 
-        // The counters of turns and purges start at the monotonic time, so they exceed those of a
-        // store that this node has opened and closed before.
+        // The counters of sequence numbers and purges start at the monotonic time, so they exceed
+        // those of a store that this node has opened and closed before.
         let first_count = node.now().mono.as_nanos();
         let counters = Arc::<Mutex<Stats>>::default();
         let disk = Arc::new(Disk::new(node, storage, config.timeout, counters.clone()));
         let documents = Documents::new(node, disk.clone(), config.read_cache_len, first_count);
-        let standing = GroupStanding::new(node, disk.clone(), config, state, first_count);
+        let standing = ReplicaStanding::new(node, disk.clone(), config, state, first_count);
 
         let latest_write = documents.load(keyspaces).await.map_err(OpenError::Storage)?;
-        standing.begin_term(node, latest_write).await.map_err(OpenError::Storage)?;
+        standing.begin_session(node, latest_write).await.map_err(OpenError::Storage)?;
 
         Ok(Self {
             me: node.id(),
@@ -122,7 +122,7 @@ impl Replica {
     pub(crate) fn release(&self) {
         self.disk.release();
         self.documents.disable_cache();
-        self.standing.stir();
+        self.standing.notify_change();
         self.documents.wake_watchers();
     }
 

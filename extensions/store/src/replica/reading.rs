@@ -9,7 +9,7 @@ use super::{Failure, Replica};
 use crate::model::document::Document;
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, STAMP_SENT_MAX};
-use crate::roster::claims::later;
+use crate::roster::raw::later;
 use crate::storage::any::StorageError;
 
 impl Replica {

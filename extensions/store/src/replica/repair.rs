@@ -16,8 +16,8 @@ use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, STAMP_AHEAD_MAX};
 use crate::replica::error::OpenError;
-use crate::roster::claims::later;
 use crate::roster::ledger::{self, Ledger};
+use crate::roster::raw::later;
 use crate::storage::Storage;
 use crate::storage::any::StorageError;
 
@@ -32,9 +32,9 @@ pub struct Repaired {
 }
 
 /// Repairs a storage that holds timestamps from a very wrong clock. Documents stamped too far in
-/// the future get current timestamps. Impossible purge records (a floor, a horizon or a generation)
-/// are reset. `wall` is the current time from a correct clock. No document is lost, and valid data
-/// is not changed.
+/// the future get current timestamps. Impossible purge records (a GC watermark, a horizon or a
+/// generation) are reset. `wall` is the current time from a correct clock. No document is lost, and
+/// valid data is not changed.
 ///
 /// The store must not be open. Copy its file first: if the process is killed during the repair,
 /// documents with wrong timestamps can be lost.

@@ -3,8 +3,8 @@
 //! - A type `ArchivedX` is an `X` as it lies in a received message, and its method `check`
 //!   validates it.
 //! - A *motion* is a Paxos request about the next roster.
-//! - The fields called `origin` hold a message's freshness. A field `roster` of the type
-//!   `LedgerClaim` holds a ledger, despite its name.
+//! - A message's *freshness* is its evidence that its documents were read after the latest purge.
+//! - Peers compare a hash of the fields' names, so a renamed field has `#[layout(rename)]`.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -21,47 +21,50 @@ use crate::model::limits::{
 };
 use crate::model::range::Range;
 use crate::replica::documents::index::{Contents, Listed};
-use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, StampClaim, TurnClaim};
-pub(crate) use crate::roster::claims::{Invalid, ReadTurn};
-use crate::roster::keepers::{KeeperId, KeepersClaim};
-use crate::roster::ledger::{AbsenceClaim, LedgerClaim};
-use crate::roster::{Roster, RosterClaim, StorageId};
+use crate::roster::ledger::{RawLedger, RawMissedPurges};
+use crate::roster::participants::{RawRecords, ReplicaId};
+use crate::roster::raw::{Bounds, RawClock, RawCounter, RawStamp};
+pub(crate) use crate::roster::raw::{Invalid, Seqno};
+use crate::roster::{RawRoster, Roster, StorageId};
 
 /// The sender information in every message with documents, not yet validated. The receiver uses it
 /// to refuse documents that could revive purged keys.
 #[message]
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FreshnessClaim {
-    pub(crate) turn: TurnClaim,
+pub(crate) struct RawFreshness {
+    #[layout(rename = "turn")]
+    pub(crate) seqno: Seqno,
     /// The number (generation) of the latest missed purge that the sender has cleaned up after.
-    pub(crate) cleansed: GenerationClaim,
+    #[layout(rename = "cleansed")]
+    pub(crate) generation: RawCounter,
     /// The receiver's purge counter, echoed from its latest `Stale` reply to prove that the
     /// documents were read again since. The default if there was no such reply.
-    pub(crate) ticket: Ticket,
+    #[layout(rename = "ticket")]
+    pub(crate) token: PurgeToken,
 }
 
-/// A replica's purge counter, with the epoch of its process. A sender echoes the ticket to prove
+/// A replica's purge counter, with the epoch of its process. A sender echoes the token to prove
 /// that it read its documents after all of those purges (PROTOCOL.md §6.5.2).
 #[message]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ticket {
+pub(crate) struct PurgeToken {
     pub(crate) epoch: u64,
     pub(crate) purges: u64,
 }
 
-/// A validated [`FreshnessClaim`]: the sender information of a message with documents.
+/// A validated [`RawFreshness`]: the sender information of a message with documents.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Freshness {
-    pub(crate) turn: ReadTurn,
-    pub(crate) cleansed: u64,
-    pub(crate) ticket: Ticket,
+    pub(crate) seqno: Seqno,
+    pub(crate) generation: u64,
+    pub(crate) token: PurgeToken,
 }
 
 #[message]
 #[derive(Clone, Debug)]
 pub(crate) struct Doc {
     pub(crate) key: Vec<u8>,
-    pub(crate) stamp: StampClaim,
+    pub(crate) stamp: RawStamp,
     pub(crate) node: u64,
     pub(crate) value: Option<Vec<u8>>,
 }
@@ -71,14 +74,15 @@ pub(crate) struct Doc {
 #[derive(Clone, Debug)]
 pub(crate) struct Named {
     pub(crate) key: Vec<u8>,
-    pub(crate) stamp: StampClaim,
+    pub(crate) stamp: RawStamp,
     pub(crate) node: u64,
 }
 
 /// A request to store documents durably.
 #[message(name = "replicate", reply = ReplicateReply, idempotent)]
 pub(crate) struct Replicate {
-    pub(crate) origin: FreshnessClaim,
+    #[layout(rename = "origin")]
+    pub(crate) freshness: RawFreshness,
     pub(crate) keyspace: String,
     pub(crate) documents: Vec<Doc>,
 }
@@ -90,8 +94,11 @@ pub(crate) enum ReplicateReply {
     /// The documents are stored durably, except for `newer` keys that already had a newer version.
     Kept { newer: u32 },
     /// Refused: the sender read the documents before it confirmed a purge. It must read them again,
-    /// and resend them with `ticket`.
-    Stale { ticket: Ticket },
+    /// and resend them with `token`.
+    Stale {
+        #[layout(rename = "ticket")]
+        token: PurgeToken,
+    },
     /// Some documents were refused because they may be older than a purged tombstone. The sender is
     /// not a voter of the receiver's roster, or has missed a purge.
     Forgotten,
@@ -108,7 +115,8 @@ pub(crate) struct Read {
 
 #[message]
 pub(crate) struct ReadReply {
-    pub(crate) origin: FreshnessClaim,
+    #[layout(rename = "origin")]
+    pub(crate) freshness: RawFreshness,
     /// The number of requested keys, counted from the first, that this reply covers. It is at least
     /// one, and less than all if the reply would be too large.
     pub(crate) answered: u32,
@@ -121,12 +129,14 @@ pub(crate) struct ReadReply {
 /// and asks for the receiver's ledger and root hashes.
 #[message(name = "roots", reply = RootsReply, idempotent)]
 pub(crate) struct Roots {
-    pub(crate) roster: LedgerClaim,
+    #[layout(rename = "roster")]
+    pub(crate) ledger: RawLedger,
 }
 
 #[message]
 pub(crate) struct RootsReply {
-    pub(crate) roster: LedgerClaim,
+    #[layout(rename = "roster")]
+    pub(crate) ledger: RawLedger,
     /// The name and root hash of each non-empty keyspace.
     pub(crate) roots: Vec<(String, u64)>,
 }
@@ -156,7 +166,8 @@ pub(crate) struct Fetch {
 
 #[message]
 pub(crate) struct Fetched {
-    pub(crate) origin: FreshnessClaim,
+    #[layout(rename = "origin")]
+    pub(crate) freshness: RawFreshness,
     pub(crate) documents: Vec<Doc>,
     /// The resume point if the reply is incomplete: the position of a range in the request, and the
     /// last key covered in that range, if any.
@@ -177,7 +188,8 @@ pub(crate) struct Scan {
 
 #[message]
 pub(crate) struct Scanned {
-    pub(crate) origin: FreshnessClaim,
+    #[layout(rename = "origin")]
+    pub(crate) freshness: RawFreshness,
     pub(crate) documents: Vec<Doc>,
     /// The key after which the next page starts, or `None` if the scan is complete.
     pub(crate) last: Option<Vec<u8>>,
@@ -208,11 +220,12 @@ pub(crate) struct ListReply {
 #[message(name = "confirm", reply = Confirmed)]
 #[derive(Clone)]
 pub(crate) struct Confirm {
-    pub(crate) origin: FreshnessClaim,
+    #[layout(rename = "origin")]
+    pub(crate) freshness: RawFreshness,
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
     /// Always empty. The field only keeps the layout of the message.
-    pub(crate) without: Vec<(u64, AbsenceClaim)>,
+    pub(crate) without: Vec<(u64, RawMissedPurges)>,
 }
 
 #[message]
@@ -220,11 +233,12 @@ pub(crate) struct Confirmed {
     pub(crate) is_held: bool,
     /// The responder's purge counter if it refused the request as predating a purge. The caller
     /// echoes it in a retry.
-    pub(crate) stale: Option<Ticket>,
-    /// The responder's turn (sequence number). Documents that it reads from now on have a later
-    /// one.
-    pub(crate) origin: FreshnessClaim,
-    pub(crate) roster: LedgerClaim,
+    pub(crate) stale: Option<PurgeToken>,
+    /// The responder's sequence number. Documents that it reads from now on have a later one.
+    #[layout(rename = "origin")]
+    pub(crate) freshness: RawFreshness,
+    #[layout(rename = "roster")]
+    pub(crate) ledger: RawLedger,
 }
 
 /// The second phase of a purge: a request to remove tombstones that all voters have confirmed.
@@ -232,12 +246,13 @@ pub(crate) struct Confirmed {
 pub(crate) struct Purge {
     pub(crate) keyspace: String,
     pub(crate) tombstones: Vec<Named>,
-    /// For each keeper, the lowest turn (sequence number) that its messages may have from now on.
-    pub(crate) turns: Vec<(u64, TurnClaim)>,
+    /// For each participant, the lowest sequence number that its messages may have from now on.
+    #[layout(rename = "turns")]
+    pub(crate) seqnos: Vec<(u64, Seqno)>,
 }
 
-/// A request to say which of these tombstones a keeper holds (PROTOCOL.md §6.5.8). The reply is
-/// `None` if the receiver neither is that keeper nor has receipts of it.
+/// A request to say which of these tombstones a participant holds (PROTOCOL.md §6.5.8). The reply
+/// is `None` if the receiver neither is that participant nor has receipts of it.
 #[message(name = "receipts", reply = Option<ReceiptsReply>, idempotent)]
 pub(crate) struct AskReceipts {
     pub(crate) id: u64,
@@ -248,41 +263,43 @@ pub(crate) struct AskReceipts {
 
 #[message]
 pub(crate) struct ReceiptsReply {
-    /// For each tombstone, whether the keeper has durably held it or something newer.
+    /// For each tombstone, whether the participant has durably held it or something newer.
     pub(crate) are_held: Vec<bool>,
-    /// A turn that the keeper took while it held them.
-    pub(crate) turn: TurnClaim,
+    /// A sequence number that the participant took while it held them.
+    #[layout(rename = "turn")]
+    pub(crate) seqno: Seqno,
 }
 
 impl ArchivedAskReceipts {
-    pub(crate) fn keeper(&self) -> KeeperId {
-        KeeperId {
+    pub(crate) fn replica_id(&self) -> ReplicaId {
+        ReplicaId {
             id: NodeId::new(self.id.to_native()),
             storage: StorageId(self.storage.to_native()),
         }
     }
 }
 
-/// A request to merge the caller's list of keepers, and to reply with the result (PROTOCOL.md
+/// A request to merge the caller's list of participants, and to reply with the result (PROTOCOL.md
 /// §6.10.2).
-#[message(name = "keepers", reply = KeepersClaim, idempotent)]
-pub(crate) struct MergeKeepers {
-    pub(crate) keepers: KeepersClaim,
+#[message(name = "keepers", reply = RawRecords, idempotent)]
+pub(crate) struct MergeRecords {
+    #[layout(rename = "keepers")]
+    pub(crate) participants: RawRecords,
 }
 
 /// A request to adopt `roster` if it is newer, and to vote on the next roster as `motion` asks
 /// (PROTOCOL.md §6.8.3).
 #[message(name = "agree", reply = Agreed, idempotent)]
 pub(crate) struct Agree {
-    pub(crate) roster: RosterClaim,
-    pub(crate) motion: MotionClaim,
+    pub(crate) roster: RawRoster,
+    pub(crate) motion: RawMotion,
 }
 
 #[message]
-pub(crate) enum MotionClaim {
+pub(crate) enum RawMotion {
     Greet,
-    Prepare { ballot: GenerationClaim, removes: Option<u64> },
-    Accept { ballot: GenerationClaim, next: RosterClaim, gone: Vec<u64> },
+    Prepare { ballot: RawCounter, removes: Option<u64> },
+    Accept { ballot: RawCounter, next: RawRoster, gone: Vec<u64> },
 }
 
 /// A validated request in the Paxos agreement on the next roster (the list of voters).
@@ -300,12 +317,12 @@ pub(crate) enum Motion {
 
 #[message]
 pub(crate) struct Agreed {
-    pub(crate) roster: RosterClaim,
+    pub(crate) roster: RawRoster,
     pub(crate) is_granted: bool,
-    pub(crate) promised: GenerationClaim,
-    pub(crate) accepted: Option<(GenerationClaim, RosterClaim)>,
+    pub(crate) promised: RawCounter,
+    pub(crate) accepted: Option<(RawCounter, RawRoster)>,
     /// The id of each absent voter, with the wall time since which it has been absent.
-    pub(crate) away: Vec<(u64, ClockClaim)>,
+    pub(crate) away: Vec<(u64, RawClock)>,
 }
 
 /// A voter's reply to a [`Motion`]: whether it agrees, its highest promised ballot, and the
@@ -317,7 +334,7 @@ pub(crate) struct Vote {
     pub(crate) accepted: Option<(u64, Roster)>,
 }
 
-impl From<&Motion> for MotionClaim {
+impl From<&Motion> for RawMotion {
     fn from(motion: &Motion) -> Self {
         match motion {
             Motion::Greet => Self::Greet,
@@ -326,13 +343,13 @@ impl From<&Motion> for MotionClaim {
             }
             Motion::Accept { ballot, next, gone } => {
                 let gone = gone.iter().copied().map(NodeId::get).collect();
-                Self::Accept { ballot: (*ballot).into(), next: next.to_claim(), gone }
+                Self::Accept { ballot: (*ballot).into(), next: next.to_raw(), gone }
             }
         }
     }
 }
 
-impl ArchivedMotionClaim {
+impl ArchivedRawMotion {
     /// Validates the ballot, the proposed roster and the number of gone voters.
     pub(crate) fn check(&self) -> Result<Motion, Invalid> {
         Ok(match self {
@@ -368,34 +385,28 @@ impl ArchivedAgreed {
     }
 }
 
-impl From<Freshness> for FreshnessClaim {
-    fn from(Freshness { turn, cleansed, ticket }: Freshness) -> Self {
-        Self { turn: turn.into(), cleansed: cleansed.into(), ticket }
-    }
-}
-
-impl ArchivedFreshnessClaim {
+impl ArchivedRawFreshness {
     /// Validates the sender information of a request.
     pub(crate) fn check(&self) -> Result<Freshness, Invalid> {
         Ok(Freshness {
-            turn: self.turn.of_sender(),
-            cleansed: self.cleansed.check("the generation that the sender is cleansed of")?,
-            ticket: self.ticket.check(),
+            seqno: self.seqno.check(),
+            generation: self.generation.check("the generation that the sender is cleansed of")?,
+            token: self.token.check(),
         })
     }
 
-    /// Validates the sender information of a reply. `asked` is the local ticket (purge counter)
-    /// from when the request was sent. It applies to the reply, whose documents were read later.
-    pub(crate) fn check_answer(&self, asked: Ticket) -> Result<Freshness, Invalid> {
-        Ok(Freshness { ticket: asked, ..self.check()? })
+    /// Validates the sender information of a reply. `asked` is the local token (purge counter) from
+    /// when the request was sent. It applies to the reply, whose documents were read later.
+    pub(crate) fn check_answer(&self, asked: PurgeToken) -> Result<Freshness, Invalid> {
+        Ok(Freshness { token: asked, ..self.check()? })
     }
 }
 
-impl ArchivedTicket {
-    /// Decodes the ticket (an echoed purge counter) without validating it. The replica that issued
-    /// the ticket checks it in `Gate::admits`.
-    pub(crate) fn check(&self) -> Ticket {
-        Ticket { epoch: self.epoch.to_native(), purges: self.purges.to_native() }
+impl ArchivedPurgeToken {
+    /// Decodes the token (an echoed purge counter) without validating it. The replica that issued
+    /// the token checks it in `PurgeFence::admits`.
+    pub(crate) fn check(&self) -> PurgeToken {
+        PurgeToken { epoch: self.epoch.to_native(), purges: self.purges.to_native() }
     }
 }
 
@@ -529,22 +540,20 @@ pub(crate) fn ranges(ranges: &Archived<Vec<(u8, u64)>>, max: usize) -> Result<Ve
     }
 
     let decode = |range: &Archived<(u8, u64)>| Range::from_wire(range.0, range.1.to_native());
-    ranges.iter().map(|claim| decode(claim).ok_or(Invalid("a range"))).collect()
+    ranges.iter().map(|raw| decode(raw).ok_or(Invalid("a range"))).collect()
 }
 
-/// Decodes the turns of a purge: each node with the lowest sequence number that its messages may
-/// have from now on. Fails if there are too many.
-pub(crate) fn turns(
-    turns: &Archived<Vec<(u64, TurnClaim)>>,
-) -> Result<Vec<(NodeId, ReadTurn)>, Invalid> {
+/// Decodes the sequence numbers of a purge: each node with the lowest sequence number that its
+/// messages may have from now on. Fails if there are too many.
+pub(crate) fn seqnos(
+    seqnos: &Archived<Vec<(u64, Seqno)>>,
+) -> Result<Vec<(NodeId, Seqno)>, Invalid> {
     // The limit allows a full roster, and the replica that holds it.
-    if turns.len() > ROSTER_MAX + 1 {
+    if seqnos.len() > ROSTER_MAX + 1 {
         return Err(Invalid("the number of turns"));
     }
 
-    let decode =
-        |pair: &Archived<(u64, TurnClaim)>| (NodeId::new(pair.0.to_native()), pair.1.of_third());
-    Ok(turns.iter().map(decode).collect())
+    Ok(seqnos.iter().map(|pair| (NodeId::new(pair.0.to_native()), pair.1.check())).collect())
 }
 
 impl From<Contents> for Compared {

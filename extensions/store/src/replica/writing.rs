@@ -1,7 +1,7 @@
 //! Stores the writes of local users, and the documents that peers send.
 //!
-//! A document that would revive a purged key must be refused. So a write holds the gate, through
-//! [`Storing`]. The fields called `origin` hold a message's freshness.
+//! A document that would revive a purged key must be refused. So a write holds the fence, through
+//! [`Storing`].
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -13,31 +13,31 @@ use chinwag::{Bytes, NodeId, Timestamp};
 use futures_util::FutureExt as _;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::disk::queue::{Caller, Entered, Permit};
+use super::disk::queue::{CallerGuard, Entered, Permit};
 use super::documents::batch::Batch;
 use super::documents::storing::{Storing, room_for};
 use super::error::{LimitError, WriteError};
-use super::wire::{Freshness, FreshnessClaim, ReplicateReply};
+use super::wire::{Freshness, RawFreshness, ReplicateReply};
 use super::{Failure, Replica, tasks};
 use crate::model::document::Document;
 use crate::model::key::Key;
 use crate::model::limits::KEYSPACES_HELD_MAX;
-use crate::roster::badge::Badge;
-use crate::roster::keepers::Record;
-use crate::roster::state::State;
+use crate::roster::participants::SessionRecord;
+use crate::roster::state::SavedState;
+use crate::roster::summary::ReplicaSummary;
 use crate::storage::any::StorageError;
 
 /// A local write that is durable.
 pub(crate) struct Kept {
-    /// The freshness and the badge with which to replicate it, from before it got its versions.
-    pub(crate) origin: (FreshnessClaim, Badge),
+    /// The freshness and the summary with which to replicate it, from before it got its versions.
+    pub(crate) sent_with: (RawFreshness, ReplicaSummary),
     pub(crate) documents: Vec<(Key, Document)>,
     /// The ascending positions of the batch's values that were left out.
     pub(crate) cancelled: Vec<usize>,
 }
 
 /// The outcome of a local write that has met no error.
-pub(crate) enum Attempt<T> {
+pub(crate) enum WriteOutcome<T> {
     Stored(T),
     /// The local clock seems wrong, so the batch has got no versions. The readings of the peers'
     /// clocks may be outdated instead.
@@ -48,8 +48,8 @@ pub(crate) enum Attempt<T> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sender {
     pub(crate) id: NodeId,
-    pub(crate) origin: Freshness,
-    pub(crate) badge: Badge,
+    pub(crate) freshness: Freshness,
+    pub(crate) summary: ReplicaSummary,
 }
 
 impl Replica {
@@ -60,21 +60,21 @@ impl Replica {
         self: &Arc<Self>,
         name: &str,
         batch: Batch,
-        caller: &mut Caller<'_>,
+        caller: &mut CallerGuard<'_>,
         on_stored: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
-    ) -> Result<Attempt<(Kept, T)>, WriteError> {
+    ) -> Result<WriteOutcome<(Kept, T)>, WriteError> {
         let len = room_for(batch.values.iter().map(|(key, value)| (key, value.as_ref())));
         let replica = self.clone();
         let keyspace = name.to_owned();
 
         let write = move |batch: Batch, mut permit: Permit| async move {
             let kept = match replica.version_and_store(&keyspace, batch, &mut permit).await? {
-                Attempt::Stored(kept) => kept,
-                Attempt::WrongClock(batch) => return Ok(Attempt::WrongClock(batch)),
+                WriteOutcome::Stored(kept) => kept,
+                WriteOutcome::WrongClock(batch) => return Ok(WriteOutcome::WrongClock(batch)),
             };
             permit.finish();
             let result = on_stored(&kept.documents);
-            Ok(Attempt::Stored((kept, result)))
+            Ok(WriteOutcome::Stored((kept, result)))
         };
 
         // Passed by value, this future would take its size three times in each waiting write.
@@ -103,28 +103,29 @@ impl Replica {
         keyspace: &str,
         batch: Batch,
         permit: &mut Permit,
-    ) -> Result<Attempt<Kept>, WriteError> {
+    ) -> Result<WriteOutcome<Kept>, WriteError> {
         // This replica may be the only one with the write, so purges must wait for it from now on.
-        self.become_keeper().await?;
+        self.become_participant().await?;
 
-        // The gate is held, so no purge happens between taking the freshness and reading the index.
+        // The fence is held, so no purge happens between taking the freshness and reading the
+        // index.
         let storing = self.documents.begin_storing(keyspace).await?;
         let freshness = self.standing.freshness(None)?;
-        let origin = (freshness, self.standing.badge());
+        let sent_with = (freshness, self.standing.summary());
 
         let wall = self.node()?.now().wall;
         if self.standing.is_clock_wrong()? {
-            return Ok(Attempt::WrongClock(batch));
+            return Ok(WriteOutcome::WrongClock(batch));
         }
         if !storing.ensure_keyspace(batch.keyspaces_max) {
             return Err(LimitError::Keyspaces.into());
         }
 
-        // The floor may rise after this read. That is safe, because purging and cleansing up to the
-        // new floor both wait for the gate, and so for this write.
-        let floor = self.standing.state().ledger.floor;
+        // The watermark may rise after this read. That is safe, because purging and zombie removal
+        // up to the new watermark both wait for the fence, and so for this write.
+        let watermark = self.standing.state().ledger.watermark;
         let (documents, cancelled) =
-            storing.reserve_versions(batch, wall, floor).ok_or(WriteError::Exhausted)?;
+            storing.reserve_versions(batch, wall, watermark).ok_or(WriteError::Exhausted)?;
         if documents.is_empty() && !cancelled.is_empty() {
             // All callers have stopped waiting, so none reads this result.
             return Err(WriteError::Closed);
@@ -137,7 +138,7 @@ impl Replica {
         stored?;
 
         self.counters().written += documents.len() as u64;
-        Ok(Attempt::Stored(Kept { origin, documents, cancelled }))
+        Ok(WriteOutcome::Stored(Kept { sent_with, documents, cancelled }))
     }
 
     /// Stores documents from another replica, unless they are stale or could revive purged keys,
@@ -153,22 +154,21 @@ impl Replica {
         let replica = self.clone();
         let keyspace = keyspace.to_owned();
         let write = async move {
-            replica.save_term_of(&sender).await?;
+            replica.save_session_of(&sender).await?;
             Ok(replica.screen_and_store(sender, &keyspace, documents).await?)
         };
         self.disk.unless_stalled(pin!(self.with_room(len, write))).await??
     }
 
-    /// Saves the term of a sender whose documents arrive before its list of keepers. They could
-    /// otherwise be deleted and purged without it (PROTOCOL.md §6.10.2).
-    async fn save_term_of(&self, sender: &Sender) -> Result<(), Failure> {
-        let keeper = sender.badge.keeper(sender.id);
-        let term = sender.badge.term;
-        if term > self.standing.state().keepers().record(keeper).term {
-            let saved =
-                self.amend(|state| state.handle_keepers(vec![(keeper, Record::of_term(term))]));
+    /// Saves the session of a sender whose documents arrive before its list of participants. They
+    /// could otherwise be deleted and purged without it (PROTOCOL.md §6.10.2).
+    async fn save_session_of(&self, sender: &Sender) -> Result<(), Failure> {
+        let participant = sender.summary.replica_id(sender.id);
+        let session = sender.summary.session;
+        if session > self.standing.state().participants().record(participant).session {
+            let records = vec![(participant, SessionRecord::of_session(session))];
             // The future is boxed, because it is rare and would enlarge that of every write.
-            Box::pin(saved).await?;
+            Box::pin(self.amend(|state| state.handle_records(records))).await?;
         }
         Ok(())
     }
@@ -182,9 +182,9 @@ impl Replica {
     ) -> Result<ReplicateReply, StorageError> {
         let storing = self.documents.begin_storing(keyspace).await?;
         let epoch = self.standing.epoch();
-        if let Some(ticket) = storing.ticket_if_stale(sender.id, &sender.origin, epoch) {
+        if let Some(token) = storing.token_if_stale(sender.id, &sender.freshness, epoch) {
             self.counters().stale += 1;
-            return Ok(ReplicateReply::Stale { ticket });
+            return Ok(ReplicateReply::Stale { token });
         }
         if !storing.ensure_keyspace(KEYSPACES_HELD_MAX) {
             return Ok(ReplicateReply::Full);
@@ -193,8 +193,9 @@ impl Replica {
         let superseded = storing.count_superseded(&documents);
         let received = documents.len();
         let state = self.standing.state();
-        if let Some(floor) = state.floor_for(sender.id, &sender.badge, sender.origin.cleansed) {
-            documents.retain(|entry| !could_revive(entry, floor, &sender, &state, &storing));
+        let generation = sender.freshness.generation;
+        if let Some(watermark) = state.watermark_for(sender.id, &sender.summary, generation) {
+            documents.retain(|entry| !could_revive(entry, watermark, &sender, &state, &storing));
         }
         let has_refused_some = documents.len() < received;
 
@@ -251,28 +252,28 @@ impl Replica {
 }
 
 /// Returns whether a document could revive a purged key, if its `sender` may have missed the purges
-/// up to `floor` (PROTOCOL.md §6.5.5).
+/// up to `watermark` (PROTOCOL.md §6.5.5).
 fn could_revive(
     (key, document): &(Key, Document),
-    floor: Timestamp,
+    watermark: Timestamp,
     sender: &Sender,
-    state: &State,
+    state: &SavedState,
     storing: &Storing<'_>,
 ) -> bool {
-    // No purged tombstone is newer than the floor, and a tombstone revives nothing.
-    if document.version.stamp > floor || document.is_tombstone() {
+    // No purged tombstone is newer than the watermark, and a tombstone revives nothing.
+    if document.version.stamp > watermark || document.is_tombstone() {
         return false;
     }
     // The replica has this version or a newer one, so storing it changes nothing.
     if storing.version(key) >= Some(document.version) {
         return false;
     }
-    // An old copy releases its terms only once it has noticed what it is (§6.5.9).
-    if state.accuses(sender.id, &sender.badge, sender.origin.cleansed) {
+    // An old copy deregisters its sessions only once it has noticed what it is (§6.5.9).
+    if state.accuses(sender.id, &sender.summary, sender.freshness.generation) {
         return true;
     }
     // An unsettled write may be the only copy, and refusing it would lose it (§6.10.4).
-    !state.is_unsettled_at(sender.id, &sender.badge, document.version)
+    !state.is_unsettled_at(sender.id, &sender.summary, document.version)
 }
 
 /// Returns the hash by which the disk's queue keeps the writes of one key in order.

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use chinwag::NodeId;
 use chinwag::protocol::time::WallTime;
 
-use super::census::{Census, Peer};
-use super::keepers::TERM_BEFORE;
-use super::{Change, Origin, Roster, Voter, is_majority};
+use super::participants::SESSION_BEFORE;
+use super::replica_set::{LivePeer, ReplicaSet};
+use super::{Lineage, Roster, RosterChange, Voter, is_majority};
 use crate::model::limits::ROSTER_MAX;
 
 /// Whether the local replica plans to stay a voter, or which step of departure it has reached.
@@ -29,7 +29,7 @@ pub(crate) enum Intent {
     Retire,
 }
 
-impl Census<'_> {
+impl ReplicaSet<'_> {
     /// Returns whether the voters `ids` are enough for a roster change. The voters that
     /// `is_excused` selects need not be among them (PROTOCOL.md §6.8.4, §6.9.3).
     fn are_enough(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
@@ -40,23 +40,18 @@ impl Census<'_> {
         }
 
         // All voters that can ever answer may stand for a majority, if there is at least one. Gone
-        // voters cannot answer. One old leaver may be missing too, as it could in its old store.
-        let old_leaver = roster.ids().find(|id| self.is_old_leaver(*id));
+        // voters cannot answer. One legacy leaver may be missing too, as it could in its legacy
+        // store.
+        let legacy_leaver = self.legacy_leaver();
         let mut has_any = false;
         for id in roster.ids() {
             if ids.contains(&id) || is_excused(id) {
                 has_any = true;
-            } else if !self.is_gone(id) && old_leaver != Some(id) {
+            } else if !self.is_gone(id) && legacy_leaver != Some(id) {
                 return false;
             }
         }
         has_any
-    }
-
-    /// Returns whether `id` has left a store that had no roster, and so could not remove itself.
-    fn is_old_leaver(&self, id: NodeId) -> bool {
-        self.has_left(id)
-            && self.state.agreement.away.get(&id).is_some_and(|away| away.is_old_leaver)
     }
 
     /// Returns whether promises or acceptances from the voters `ids` are enough to win a Paxos
@@ -107,8 +102,8 @@ impl Census<'_> {
         is_majority(compared_count, local_count) && !self.needs_all()
     }
 
-    /// Returns whether only `sick` voters keep a seated replica waiting. Its seat raises the quorum
-    /// meanwhile, so it votes without them if [`Self::is_vetted`] holds too.
+    /// Returns whether only `sick` voters keep a replica in the roster waiting. It raises the
+    /// quorum meanwhile, so it votes without them if [`Self::is_vetted`] holds too.
     pub(crate) fn may_vote_beside(
         &self,
         compared: &BTreeSet<NodeId>,
@@ -136,23 +131,23 @@ impl Census<'_> {
     }
 
     /// Returns whether so many voters hold the local replica's record that it reaches every later
-    /// roster (PROTOCOL.md §6.10.2). Absent voters that are no keepers are not needed. A joining
-    /// replica votes only once this holds, so that no purge overlooks the writes that it
+    /// roster (PROTOCOL.md §6.10.2). Absent voters that are no participants are not needed. A
+    /// joining replica votes only once this holds, so that no purge overlooks the writes that it
     /// acknowledges.
-    pub(crate) fn is_known_as_keeper(&self) -> bool {
+    pub(crate) fn is_record_spread(&self) -> bool {
         // The replica has voted before, and its record had spread by then.
         if self.state.own_record().has_voted() {
             return true;
         }
-        // A new replica has no term that the others could know of.
+        // A new replica has no session that the others could know of.
         if self.state.is_new() {
             return false;
         }
 
-        // A peer with the same list of keepers has the record.
+        // A peer with the same list of participants has the record.
         let holders = self.peers.iter().filter(|peer| self.agrees(peer) && !self.is_gone(peer.id));
         let holders = holders.map(|peer| peer.id).collect();
-        let is_excused = |id: NodeId| !self.is_live(id) && !self.state.keepers().contains(id);
+        let is_excused = |id: NodeId| !self.is_live(id) && !self.state.participants().contains(id);
         self.are_enough(&self.with_me(&holders), is_excused)
     }
 
@@ -169,13 +164,13 @@ impl Census<'_> {
     }
 
     /// Returns the next roster with `change` applied. If more than half of the voters are gone, the
-    /// roster gets the new random origin `drawn`, because those voters could still form a majority
+    /// roster gets the new random lineage `drawn`, because those voters could still form a majority
     /// of their own.
-    pub(crate) fn proposal(&self, change: Change, drawn: Origin) -> Roster {
+    pub(crate) fn proposal(&self, change: RosterChange, drawn: Lineage) -> Roster {
         let roster = self.roster();
         let are_most_gone = is_majority(self.gone().len(), roster.size());
-        let origin = if are_most_gone { drawn } else { roster.id().origin };
-        roster.next(change, origin)
+        let lineage = if are_most_gone { drawn } else { roster.id().lineage };
+        roster.next(change, lineage)
     }
 
     /// Returns the roster change that the local replica should propose now, if any. `has_copied`
@@ -185,24 +180,24 @@ impl Census<'_> {
         intent: Intent,
         wall: WallTime,
         has_copied: bool,
-    ) -> Option<Change> {
+    ) -> Option<RosterChange> {
         if !self.may_change() {
             return None;
         }
 
         // A departing replica removes others first if need be, and then itself.
         if let Some(id) = self.to_remove_first(intent, wall) {
-            return Some(Change::Remove(id));
+            return Some(RosterChange::Remove(id));
         }
         if self.may_remove_itself(intent) {
-            return Some(Change::Remove(self.state.me));
+            return Some(RosterChange::Remove(self.state.me));
         }
 
         let is_voting = self.state.is_voting();
         match intent {
             // Removals come first, because an addition beside an absent voter raises the quorum.
             Intent::Stay if is_voting => self.due_removal(wall).or_else(|| self.due_move()),
-            Intent::Stay if has_copied && !self.state.is_seated() => self.step_towards_seat(),
+            Intent::Stay if has_copied && !self.state.is_in_roster() => self.step_towards_roster(),
             // A retiring voter that cannot go yet may be held back by an absent one.
             Intent::Retire if is_voting => self.due_removal(wall),
             _ => None,
@@ -210,14 +205,14 @@ impl Census<'_> {
     }
 
     /// Returns the removal of an absent voter that is no longer waited for, if there is one.
-    fn due_removal(&self, wall: WallTime) -> Option<Change> {
-        self.overdue(wall).map(Change::Remove)
+    fn due_removal(&self, wall: WallTime) -> Option<RosterChange> {
+        self.overdue(wall).map(RosterChange::Remove)
     }
 
     /// Returns the change that corrects the local replica's data centre, if needed.
-    fn due_move(&self) -> Option<Change> {
+    fn due_move(&self) -> Option<RosterChange> {
         if self.has_moved(self.state.me, self.data_center) {
-            return Some(Change::Add(self.state.me, self.own_voter()));
+            return Some(RosterChange::Add(self.state.me, self.own_voter()));
         }
         None
     }
@@ -225,31 +220,31 @@ impl Census<'_> {
     /// Returns the next roster change for a joining replica that has copied the data. First it
     /// removes voters that are gone, have left, or are absent from its data centre. Then it adds
     /// itself, unless the roster is full.
-    fn step_towards_seat(&self) -> Option<Change> {
+    fn step_towards_roster(&self) -> Option<RosterChange> {
         let roster = self.roster();
         if let Some(id) = roster.ids().find(|id| self.is_gone(*id)) {
-            return Some(Change::Remove(id));
+            return Some(RosterChange::Remove(id));
         }
 
         // Adding a voter beside an absent one would raise the quorum.
         if let Some(id) = roster.ids().find(|id| self.replaces(*id)) {
-            return Some(Change::Remove(id));
+            return Some(RosterChange::Remove(id));
         }
 
         if roster.size() >= ROSTER_MAX {
             return None;
         }
-        Some(Change::Add(self.state.me, self.own_voter()))
+        Some(RosterChange::Add(self.state.me, self.own_voter()))
     }
 
     /// Returns whether the local joining replica takes the place of the voter `id`.
     fn replaces(&self, id: NodeId) -> bool {
         // A data centre's last voter stays, so that the data centre counts all the time.
-        if self.is_live(id) || self.is_last_of_site(id) {
+        if self.is_live(id) || self.is_last_of_dc(id) {
             return false;
         }
 
-        // A silent voter of another data centre may merely be cut off, so it keeps its seat.
+        // A silent voter of another data centre may merely be cut off, so it stays in the roster.
         self.has_left(id) || self.may_be_local(id)
     }
 
@@ -258,14 +253,14 @@ impl Census<'_> {
         Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
     }
 
-    /// Returns the other live replicas in `roster` that have begun no term. Founders vote at once,
-    /// so these must become keepers before `roster` is founded (PROTOCOL.md §6.10.1).
+    /// Returns the other live replicas in `roster` that have begun no session. Founders vote at
+    /// once, so these must become participants before `roster` is founded (PROTOCOL.md §6.10.1).
     pub(crate) fn new_peers_in(&self, roster: &Roster) -> Vec<NodeId> {
         let mut new_peers = Vec::new();
         for peer in &self.peers {
-            if let Some(badge) = peer.badge()
-                && badge.term == TERM_BEFORE
-                && roster.seats(peer.id, badge.storage)
+            if let Some(summary) = peer.summary()
+                && summary.session == SESSION_BEFORE
+                && roster.includes(peer.id, summary.storage)
             {
                 new_peers.push(peer.id);
             }
@@ -275,9 +270,9 @@ impl Census<'_> {
 
     /// Returns a new roster if the local replica should create one now without a ballot. That
     /// requires a report from every live replica, no existing voter that could still vote, and
-    /// [enough founders](Self::founders_min). The origin is `drawn`. An old store, which has no
+    /// [enough founders](Self::founders_min). The lineage is `drawn`. A legacy store, which has no
     /// roster, gets the result of `upgrade` instead.
-    pub(crate) fn founding(&self, drawn: Origin) -> Option<Roster> {
+    pub(crate) fn founding(&self, drawn: Lineage) -> Option<Roster> {
         // A replica that has not reported yet may hold a newer roster.
         if !self.is_founder() || !self.have_all_reported() {
             return None;
@@ -315,9 +310,10 @@ impl Census<'_> {
         others.chain([own]).take(ROSTER_MAX).collect()
     }
 
-    /// Returns whether each live replica has sent its ledger, and has the local roster and keepers.
+    /// Returns whether each live replica has sent its ledger, and has the local roster and
+    /// participants.
     fn have_all_reported(&self) -> bool {
-        self.peers.iter().all(|peer| peer.statement().is_some() && self.agrees(peer))
+        self.peers.iter().all(|peer| peer.ledger().is_some() && self.agrees(peer))
     }
 
     /// Returns whether the voter `id` is absent, but not given up.
@@ -353,7 +349,7 @@ impl Census<'_> {
     }
 
     /// Returns whether a roster founded now would go on with an existing store: some voter still
-    /// has its storage, or the store is an old one without a roster.
+    /// has its storage, or the store is a legacy one without a roster.
     pub(super) fn continues_store(&self) -> bool {
         if self.roster().exists() {
             self.gone().len() < self.roster().size()
@@ -363,10 +359,10 @@ impl Census<'_> {
     }
 
     /// Returns whether this replica, or any that it knows, already belongs to a store. Without a
-    /// roster, such a store is taken for an old one, and is upgraded instead of founded anew.
+    /// roster, such a store is taken for a legacy one, and is upgraded instead of founded anew.
     fn knows_of_store(&self) -> bool {
         !self.state.join.is_joining
-            || self.peers.iter().any(Peer::has_store)
+            || self.peers.iter().any(LivePeer::has_store)
             || !self.absent_members().is_empty()
     }
 }

@@ -15,16 +15,16 @@ use crate::model::limits::CLOCK_APART_MAX;
 
 /// The latest wall clock reading of each peer.
 #[derive(Debug, Default)]
-pub(crate) struct Clocks(BTreeMap<NodeId, Reading>);
+pub(crate) struct Clocks(BTreeMap<NodeId, ClockReading>);
 
 /// A peer's wall time, and the local monotonic time at which it arrived.
 #[derive(Debug)]
-struct Reading {
+struct ClockReading {
     wall: WallTime,
     arrived: Instant,
 }
 
-impl Reading {
+impl ClockReading {
     /// Returns whether the peer's clock is `now` more than [`CLOCK_APART_MAX`] from `wall`.
     fn is_far_from(&self, now: Instant, wall: WallTime) -> bool {
         let peer_nanos = self.wall.as_nanos().saturating_add(nanos(now.since(self.arrived)));
@@ -35,7 +35,7 @@ impl Reading {
 impl Clocks {
     /// Records that the wall clock of `peer` read `wall` at the local time `at`.
     pub(crate) fn hear(&mut self, peer: NodeId, at: Instant, wall: WallTime) {
-        self.0.insert(peer, Reading { wall, arrived: at });
+        self.0.insert(peer, ClockReading { wall, arrived: at });
     }
 
     /// Removes the readings of all nodes that are not in `peers`.

@@ -2,17 +2,18 @@
 //! §6.3.8).
 //!
 //! A quorum is a majority of all voters, live or not. Otherwise both sides of a partition could
-//! have one. The configured minimum of replicas counts instead, if the roster is smaller.
+//! have one. The *configured minimum*, `replicas_at_least`, counts instead if the roster is
+//! smaller.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{Consistency, NodeId};
 
-use super::census::Census;
 use super::is_majority;
+use super::replica_set::ReplicaSet;
 
 /// A set of replicas (all, or one data centre's) with the number of answers that a consistency
 /// level needs from it.
@@ -22,7 +23,7 @@ pub(crate) struct Group {
     pub(crate) needed: usize,
     /// The other live replicas whose answers would count.
     pub(crate) live: Vec<NodeId>,
-    /// The live replicas that are seated, and whose answers will count once they vote.
+    /// The live replicas that are in the roster, and whose answers will count once they vote.
     pub(crate) joining: Vec<NodeId>,
 }
 
@@ -62,7 +63,7 @@ impl Counted {
     }
 }
 
-impl Census<'_> {
+impl ReplicaSet<'_> {
     /// Returns the groups of replicas that must answer for `level`. Without a roster, `All` and the
     /// quorum levels get a group that cannot be satisfied.
     pub(crate) fn groups(&self, level: Consistency) -> Vec<Group> {
@@ -77,8 +78,8 @@ impl Census<'_> {
             Consistency::LocalQuorum if self.has_lone_local_voter() => self.lone_voter_and_others(),
             Consistency::LocalQuorum => vec![self.local_majority()],
             // A stranded data centre still counts, and has no voter that could answer.
-            Consistency::EachQuorum if self.has_stranded_site() => vec![Group::unreachable(1)],
-            Consistency::EachQuorum => self.majority_of_each_site(),
+            Consistency::EachQuorum if self.has_stranded_dc() => vec![Group::unreachable(1)],
+            Consistency::EachQuorum => self.majority_of_each_dc(),
         }
     }
 
@@ -174,7 +175,7 @@ impl Census<'_> {
 
     /// Returns the groups for `EachQuorum`: a majority of each data centre, the local one first.
     /// The voters with an unknown data centre form a group of their own.
-    fn majority_of_each_site(&self) -> Vec<Group> {
+    fn majority_of_each_dc(&self) -> Vec<Group> {
         let voters = self.roster().voters();
         let mut sizes = BTreeMap::new();
         for voter in voters.values() {
@@ -185,9 +186,9 @@ impl Census<'_> {
         let local = Some(self.data_center);
         let local_size = sizes.remove(&local).unwrap_or(0) + self.unlisted_replicas();
 
-        let site_of = |id: NodeId| voters.get(&id)?.data_center.as_deref();
-        let sites = [(local, local_size)].into_iter().chain(sizes);
-        sites.map(|(name, size)| self.majority(size, |id| site_of(id) == name)).collect()
+        let dc_of = |id: NodeId| voters.get(&id)?.data_center.as_deref();
+        let dcs = [(local, local_size)].into_iter().chain(sizes);
+        dcs.map(|(name, size)| self.majority(size, |id| dc_of(id) == name)).collect()
     }
 
     /// Returns the number of replicas that the configured minimum expects, but the roster lacks.
@@ -201,8 +202,7 @@ impl Census<'_> {
         let own_vote = usize::from(self.state.is_voting() && is_among(self.state.me));
         let needed = size / 2 + 1 - own_vote;
 
-        let voters = self.voting_peers().map(|peer| peer.id);
-        let live = voters.filter(|id| is_among(*id)).collect();
+        let live = self.other_voters().filter(|id| is_among(*id)).collect();
 
         let peers = self.peers.iter().map(|peer| peer.id);
         let joining = peers.filter(|id| self.is_about_to_vote(*id) && is_among(*id)).collect();
@@ -210,7 +210,7 @@ impl Census<'_> {
         Group { needed, live, joining }
     }
 
-    /// Returns whether the peer `id` is live and seated, but still joining.
+    /// Returns whether the peer `id` is live and in the roster, but still joining.
     pub(crate) fn is_about_to_vote(&self, id: NodeId) -> bool {
         self.peer(id).is_some_and(|peer| !self.votes(peer))
             && self.roster().lists(id)
@@ -228,7 +228,7 @@ impl Census<'_> {
         // and enough to found a store. One that has not reported yet may bring a roster.
         if !self.roster().exists() {
             let expected = configured_min.max(live + self.missing().len());
-            let may_find_store = self.peers.iter().any(|peer| peer.statement().is_none());
+            let may_find_store = !self.has_all_ledgers();
             return is_majority(live, expected) && (live >= self.founders_min() || may_find_store);
         }
         // No roster would give so few replicas a quorum.
@@ -254,7 +254,7 @@ impl Census<'_> {
     /// Returns whether the replica has just taken the roster of another store, and gossip may yet
     /// show its voters as live.
     pub(crate) fn expects_voters(&self, wall: WallTime) -> bool {
-        let has_lost_merge = self.state.agreement.keeps_all && !self.state.is_seated();
+        let has_lost_merge = self.state.agreement.keeps_all && !self.state.is_in_roster();
         if !has_lost_merge {
             return false;
         }

@@ -5,7 +5,7 @@
 
 use chinwag::extension::Permission;
 
-use super::census::{Census, Peer};
+use super::replica_set::{LivePeer, ReplicaSet};
 
 /// The facts about one replica that decide whether it may found a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,10 +15,10 @@ pub(crate) struct Stance {
     pub(crate) is_in_memory: bool,
 }
 
-impl Peer<'_> {
+impl LivePeer<'_> {
     /// Returns the stance that the peer has reported. Until then it is taken to be able to found.
     pub(super) fn stance(&self) -> Stance {
-        self.badge().map(|badge| badge.stance).unwrap_or_default()
+        self.summary().map(|summary| summary.stance).unwrap_or_default()
     }
 
     fn awaits_permit(&self) -> bool {
@@ -26,7 +26,7 @@ impl Peer<'_> {
     }
 }
 
-impl Census<'_> {
+impl ReplicaSet<'_> {
     /// Returns whether the local replica may found a new store with the live replicas.
     pub(super) fn may_found(&self) -> bool {
         match self.stance.permission {
@@ -42,13 +42,13 @@ impl Census<'_> {
     }
 
     /// Returns whether `peer` may found a new store, by its last report.
-    pub(super) fn may_peer_found(&self, peer: &Peer<'_>) -> bool {
+    pub(super) fn may_peer_found(&self, peer: &LivePeer<'_>) -> bool {
         peer.stance().permission.is_given() || (peer.awaits_permit() && self.are_all_in_memory())
     }
 
     /// Returns whether the local replica has an operator's permit, and so must keep asking `peer`
     /// until that has one too.
-    pub(super) fn awaits_permit_of(&self, peer: &Peer<'_>) -> bool {
+    pub(super) fn awaits_permit_of(&self, peer: &LivePeer<'_>) -> bool {
         self.stance.permission == Permission::Granted && peer.awaits_permit() && self.lacks_store()
     }
 

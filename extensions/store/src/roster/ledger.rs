@@ -1,10 +1,10 @@
 //! [`Ledger`]: a replica's saved record of the other replicas, and of past purges (PROTOCOL.md
 //! §6.1.4).
 //!
-//! The files of an old store have only this record of its replicas and their missed purges (§6.9).
-//!
-//! - The ledger has an absence for each node that it lists, one for all other nodes (`rest`), and
-//!   one for the local replica (`own`).
+//! - The ledger has the [`MissedPurges`] of each node that it lists, of all other nodes (`rest`),
+//!   and of the local replica (`own`).
+//! - A node has *left* if it has stopped on purpose. It is *lost* if the voters no longer wait for
+//!   it, for example because it was replaced.
 //! - A node with both flags, left and lost, is *removed*: taken out of the roster, or forgotten by
 //!   an operator.
 //!
@@ -16,7 +16,7 @@ use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View, message};
 
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, ROSTER_MAX};
-use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, Invalid, StampClaim, later};
+use crate::roster::raw::{Bounds, Invalid, RawClock, RawCounter, RawStamp, later};
 
 /// A replica's record of the other replicas and of the purges that each has missed. It is saved in
 /// the storage under the name `roster`.
@@ -24,22 +24,22 @@ use crate::roster::claims::{Bounds, ClockClaim, GenerationClaim, Invalid, StampC
 pub(crate) struct Ledger {
     pub(crate) members: BTreeMap<NodeId, LedgerEntry>,
     /// The missed purges assumed for every node that is not in `members`.
-    pub(crate) rest: Absence,
+    pub(crate) rest: MissedPurges,
     /// The purges that this replica has missed, as other replicas report them.
-    pub(crate) own: Absence,
+    pub(crate) own: MissedPurges,
     /// The generation of `own` up to which this replica has cleaned up after its missed purges.
     /// Each purge that it confirms raises it too (PROTOCOL.md §6.5.9).
-    pub(crate) cleansed: u64,
-    /// The stamp up to which tombstones may have been purged. New local writes get later
-    /// timestamps.
-    pub(crate) floor: Timestamp,
+    pub(crate) generation: u64,
+    /// The GC watermark: the stamp up to which tombstones may have been purged. New local writes
+    /// get later timestamps.
+    pub(crate) watermark: Timestamp,
 }
 
 /// The ledger's entry for another replica: its missed purges, and whether it has left or is
 /// removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LedgerEntry {
-    pub(crate) absence: Absence,
+    pub(crate) missed: MissedPurges,
     /// Whether the node has left, and has not been heard from as a replica since.
     pub(crate) has_left: bool,
     /// Whether the node is no longer waited for, so that a live majority removes it at once.
@@ -68,24 +68,24 @@ impl LedgerEntry {
     }
 
     /// Builds an entry from its stored `flags`. A leaver without [`WAITING`] is read as removed.
-    const fn from_flags(absence: Absence, flags: u8) -> Self {
+    const fn from_flags(missed: MissedPurges, flags: u8) -> Self {
         let has_left = flags & LEFT != 0;
         let is_lost = flags & LOST != 0 || (has_left && flags & WAITING == 0);
-        Self { absence, has_left, is_lost }
+        Self { missed, has_left, is_lost }
     }
 }
 
-/// A summary of the purges that happened without a node (PROTOCOL.md §6.9.5).
+/// The record of the purges that happened without a node (PROTOCOL.md §6.9.5).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Absence {
+pub(crate) struct MissedPurges {
     /// A counter that rises with each known purge that the node has missed.
     pub(crate) generation: u64,
     /// The greatest timestamp of a tombstone that was purged without the node.
     pub(crate) horizon: Timestamp,
 }
 
-impl Absence {
-    /// Makes this absence cover the purges of `other` too.
+impl MissedPurges {
+    /// Makes this record cover the purges of `other` too.
     pub(crate) fn merge(&mut self, other: Self) {
         self.generation = self.generation.max(other.generation);
         self.horizon = self.horizon.max(other.horizon);
@@ -103,7 +103,7 @@ const WAITING: u8 = 4;
 
 /// The stored layout of a ledger.
 #[derive(Clone, Debug, rkyv::Archive, rkyv::Serialize)]
-struct Written {
+struct StoredLedger {
     /// For each node: its id, the generation and horizon of its missed purges, and the flags
     /// [`LEFT`], [`LOST`] and [`WAITING`].
     members: Vec<(u64, u64, u64, u8)>,
@@ -111,96 +111,99 @@ struct Written {
     rest: (u64, u64),
     /// The generation and horizon for the local replica.
     own: (u64, u64),
-    cleansed: u64,
-    floor: u64,
+    generation: u64,
+    watermark: u64,
 }
 
 /// A replica's ledger in wire form, not yet validated: the replicas that it knows, and the purges
 /// that each has missed.
 #[message]
 #[derive(Clone, Debug)]
-pub(crate) struct LedgerClaim {
-    pub(crate) members: Vec<(u64, AbsenceClaim)>,
+pub(crate) struct RawLedger {
+    pub(crate) members: Vec<(u64, RawMissedPurges)>,
     /// The ids in `members` that have left, and have not been heard from since.
     pub(crate) left: Vec<u64>,
     /// The missed purges assumed for every node that is not in `members`.
-    pub(crate) rest: AbsenceClaim,
-    pub(crate) is_cleansed: bool,
+    pub(crate) rest: RawMissedPurges,
+    #[layout(rename = "is_cleansed")]
+    pub(crate) has_latest_generation: bool,
     /// The number (generation) of the latest missed purge that the sender has cleaned up after.
-    pub(crate) cleansed: GenerationClaim,
-    pub(crate) floor: StampClaim,
+    #[layout(rename = "cleansed")]
+    pub(crate) generation: RawCounter,
+    #[layout(rename = "floor")]
+    pub(crate) watermark: RawStamp,
     /// The sender's wall clock time.
-    pub(crate) wall: ClockClaim,
+    pub(crate) wall: RawClock,
 }
 
-/// A summary of a node's missed purges in wire form, not yet validated.
+/// A node's missed purges in wire form, not yet validated.
 #[message]
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AbsenceClaim {
-    pub(crate) generation: GenerationClaim,
-    pub(crate) horizon: StampClaim,
+pub(crate) struct RawMissedPurges {
+    pub(crate) generation: RawCounter,
+    pub(crate) horizon: RawStamp,
 }
 
-impl From<Absence> for AbsenceClaim {
-    fn from(Absence { generation, horizon }: Absence) -> Self {
+impl From<MissedPurges> for RawMissedPurges {
+    fn from(MissedPurges { generation, horizon }: MissedPurges) -> Self {
         Self { generation: generation.into(), horizon: horizon.into() }
     }
 }
 
-impl ArchivedAbsenceClaim {
+impl ArchivedRawMissedPurges {
     /// Validates the generation and the horizon. The error names `field`.
-    pub(crate) fn check(&self, bounds: &Bounds, field: &'static str) -> Result<Absence, Invalid> {
+    fn check(&self, bounds: &Bounds, field: &'static str) -> Result<MissedPurges, Invalid> {
         let generation = self.generation.check(field)?;
-        Ok(Absence { generation, horizon: self.horizon.check_horizon(bounds, field)? })
+        Ok(MissedPurges { generation, horizon: self.horizon.check_horizon(bounds, field)? })
     }
 }
 
-/// A validated [`LedgerClaim`]: a peer's report of the replicas that it knows, and of past purges.
+/// A validated [`RawLedger`]: a peer's report of the replicas that it knows, and of past purges.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Statement {
-    pub(crate) members: BTreeMap<NodeId, Absence>,
+pub(crate) struct PeerLedger {
+    pub(crate) members: BTreeMap<NodeId, MissedPurges>,
     /// The nodes in `members` that have left.
     pub(crate) left: BTreeSet<NodeId>,
     /// The nodes in `left` that the peer has marked as removed.
     pub(crate) removed: BTreeSet<NodeId>,
-    pub(crate) rest: Absence,
-    pub(crate) is_cleansed: bool,
-    pub(crate) cleansed: u64,
-    pub(crate) floor: Timestamp,
+    pub(crate) rest: MissedPurges,
+    pub(crate) has_latest_generation: bool,
+    pub(crate) generation: u64,
+    pub(crate) watermark: Timestamp,
 }
 
-impl Statement {
+impl PeerLedger {
     /// Returns the purges that `node` has missed according to the peer.
-    pub(crate) fn absence(&self, node: NodeId) -> Absence {
+    pub(crate) fn missed(&self, node: NodeId) -> MissedPurges {
         self.members.get(&node).copied().unwrap_or(self.rest)
     }
 }
 
-impl ArchivedLedgerClaim {
+impl ArchivedRawLedger {
     /// Validates a peer's ledger. `header` is the value of [`HEADER`] in the same message.
-    pub(crate) fn check(&self, bounds: &Bounds, header: &[u8]) -> Result<Statement, Invalid> {
+    pub(crate) fn check(&self, bounds: &Bounds, header: &[u8]) -> Result<PeerLedger, Invalid> {
         if self.members.len().max(self.left.len()) > ROSTER_MAX {
             return Err(Invalid("the number of nodes in the roster"));
         }
 
         let mut members = BTreeMap::new();
         for member in self.members.iter() {
-            let absence = member.1.check(bounds, "an absence in the roster")?;
-            members.insert(NodeId::new(member.0.to_native()), absence);
+            let missed = member.1.check(bounds, "an absence in the roster")?;
+            members.insert(NodeId::new(member.0.to_native()), missed);
         }
 
         let mut left: BTreeSet<_> =
             self.left.iter().map(|node| NodeId::new(node.to_native())).collect();
         left.retain(|node| members.contains_key(node));
 
-        Ok(Statement {
+        Ok(PeerLedger {
             members,
             removed: removed_among(&left, header),
             left,
             rest: self.rest.check(bounds, "the absence of all others")?,
-            is_cleansed: self.is_cleansed,
-            cleansed: self.cleansed.check("the generation that the sender is cleansed of")?,
-            floor: self.floor.check_horizon(bounds, "the floor")?,
+            has_latest_generation: self.has_latest_generation,
+            generation: self.generation.check("the generation that the sender is cleansed of")?,
+            watermark: self.watermark.check_horizon(bounds, "the floor")?,
         })
     }
 }
@@ -228,8 +231,8 @@ fn removed_among(left: &BTreeSet<NodeId>, header: &[u8]) -> BTreeSet<NodeId> {
 /// The name of the storage record (mark) that holds the ledger.
 pub(crate) const MARK: &str = "roster";
 
-/// The lowest floor above 0. It says that a purge may follow, not that one has happened.
-pub(crate) const FLOOR_MIN: Timestamp = Timestamp::from_raw(1);
+/// The lowest watermark above 0. It says that a purge may follow, not that one has happened.
+pub(crate) const WATERMARK_MIN: Timestamp = Timestamp::from_raw(1);
 
 impl Ledger {
     /// Returns the value of the header `store` to send with this ledger: a byte for `is_joining`,
@@ -251,7 +254,7 @@ impl Ledger {
     /// Returns the ledger's entry for `node`. An unknown node gets no flags, and the missed purges
     /// in `rest`.
     pub(crate) fn get(&self, node: NodeId) -> LedgerEntry {
-        let stranger = LedgerEntry { absence: self.rest, ..LedgerEntry::default() };
+        let stranger = LedgerEntry { missed: self.rest, ..LedgerEntry::default() };
         self.members.get(&node).copied().unwrap_or(stranger)
     }
 
@@ -292,8 +295,8 @@ impl Ledger {
 
     /// Returns whether this replica has cleaned up after every purge that it is known to have
     /// missed.
-    pub(crate) fn is_cleansed(&self) -> bool {
-        self.own.generation <= self.cleansed
+    pub(crate) fn has_latest_generation(&self) -> bool {
+        self.own.generation <= self.generation
     }
 
     /// Returns the entry for `node`, adding it if necessary. A full ledger evicts another node
@@ -313,27 +316,31 @@ impl Ledger {
         let least_needed = self
             .members
             .iter()
-            .min_by_key(|(_, entry)| (!entry.is_removed(), !entry.has_left, entry.absence.horizon));
+            .min_by_key(|(_, entry)| (!entry.is_removed(), !entry.has_left, entry.missed.horizon));
         let Some((&node, &entry)) = least_needed else { return };
 
         // The node is unknown from now on, so `rest` must cover the purges that it has missed.
         self.members.remove(&node);
-        self.rest.merge(entry.absence);
+        self.rest.merge(entry.missed);
     }
 
-    /// Raises the floor, and records a missed purge for each node that is not a voter
-    /// (PROTOCOL.md §6.9.5). Does nothing if `floor` is not higher.
-    pub(crate) fn raise_floor(&mut self, floor: Timestamp, is_voter: impl Fn(NodeId) -> bool) {
-        if floor <= self.floor {
+    /// Raises the watermark, and records a missed purge for each node that is not a voter
+    /// (PROTOCOL.md §6.9.5). Does nothing if `watermark` is not higher.
+    pub(crate) fn raise_watermark(
+        &mut self,
+        watermark: Timestamp,
+        is_voter: impl Fn(NodeId) -> bool,
+    ) {
+        if watermark <= self.watermark {
             return;
         }
 
-        self.floor = floor;
+        self.watermark = watermark;
         let others = self.members.iter_mut().filter(|(node, _)| !is_voter(**node));
-        let absences = others.map(|(_, entry)| &mut entry.absence);
-        for absence in absences.chain([&mut self.rest]) {
-            let generation = (absence.generation + 1).min(GENERATION_MAX);
-            absence.merge(Absence { generation, horizon: floor });
+        let all_missed = others.map(|(_, entry)| &mut entry.missed);
+        for missed in all_missed.chain([&mut self.rest]) {
+            let generation = (missed.generation + 1).min(GENERATION_MAX);
+            missed.merge(MissedPurges { generation, horizon: watermark });
         }
     }
 
@@ -343,66 +350,70 @@ impl Ledger {
         let latest = later(wall, CLOCK_APART_MAX);
         let before = self.clone();
 
-        let absences = self.members.values_mut().map(|entry| &mut entry.absence);
-        for absence in absences.chain([&mut self.rest, &mut self.own]) {
-            if absence.generation >= GENERATION_MAX || absence.horizon > latest {
-                *absence = Absence::default();
+        let all_missed = self.members.values_mut().map(|entry| &mut entry.missed);
+        for missed in all_missed.chain([&mut self.rest, &mut self.own]) {
+            if missed.generation >= GENERATION_MAX || missed.horizon > latest {
+                *missed = MissedPurges::default();
             }
         }
 
-        if self.cleansed >= GENERATION_MAX {
-            self.cleansed = 0;
+        if self.generation >= GENERATION_MAX {
+            self.generation = 0;
         }
-        if self.floor > latest {
-            self.floor = Timestamp::at(wall);
+        if self.watermark > latest {
+            self.watermark = Timestamp::at(wall);
         }
 
         *self != before
     }
 
     /// Returns the ledger in wire form, with `wall` as the local clock reading.
-    pub(crate) fn to_claim(&self, wall: WallTime) -> LedgerClaim {
-        let member = |(node, entry): (&NodeId, &LedgerEntry)| (node.get(), entry.absence.into());
+    pub(crate) fn to_raw(&self, wall: WallTime) -> RawLedger {
+        let member = |(node, entry): (&NodeId, &LedgerEntry)| (node.get(), entry.missed.into());
         let has_left = self.members.iter().filter(|(_, entry)| entry.has_left);
-        LedgerClaim {
+        RawLedger {
             members: self.members.iter().map(member).collect(),
             left: has_left.map(|(node, _)| node.get()).collect(),
             rest: self.rest.into(),
-            is_cleansed: self.is_cleansed(),
-            cleansed: self.cleansed.into(),
-            floor: self.floor.into(),
+            has_latest_generation: self.has_latest_generation(),
+            generation: self.generation.into(),
+            watermark: self.watermark.into(),
             wall: wall.into(),
         }
     }
 
-    /// Converts the ledger to its stored layout.
-    fn written(&self) -> Written {
-        let pair = |absence: Absence| (absence.generation, absence.horizon.get());
+    /// Encodes the ledger for the storage.
+    pub(crate) fn to_mark(&self) -> Bytes {
+        let pair = |missed: MissedPurges| (missed.generation, missed.horizon.get());
         let member = |(node, entry): (&NodeId, &LedgerEntry)| {
-            let (generation, horizon) = pair(entry.absence);
+            let (generation, horizon) = pair(entry.missed);
             (node.get(), generation, horizon, entry.flags())
         };
 
-        Written {
+        let written = StoredLedger {
             members: self.members.iter().map(member).collect(),
             rest: pair(self.rest),
             own: pair(self.own),
-            cleansed: self.cleansed,
-            floor: self.floor.get(),
-        }
+            generation: self.generation,
+            watermark: self.watermark.get(),
+        };
+
+        let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&written);
+        Bytes::copy_from_slice(&bytes.expect("numbers in memory: nothing that could fail"))
     }
 
-    /// Converts the stored layout to a ledger. Returns `None` if it has more than `ROSTER_MAX`
-    /// nodes, which only damage explains. The store then fails to open.
-    fn read(written: &rkyv::Archived<Written>) -> Option<Self> {
+    /// Decodes a stored ledger. Returns `None` if the bytes are invalid or have more than
+    /// `ROSTER_MAX` nodes, which only damage explains. The store then fails to open.
+    pub(crate) fn from_mark(mark: Bytes) -> Option<Self> {
+        let written = View::<StoredLedger>::new(mark).ok()?;
         if written.members.len() > ROSTER_MAX {
             return None;
         }
 
         let stamp = |raw: u64| Timestamp::from_raw(raw).min(Timestamp::MAX);
-        // Generations count purges. Capping them at half of the range leaves room to increment.
-        // `cleansed` is never incremented, so it needs no cap.
-        let absence = |generation: u64, horizon| Absence {
+        // Generations count purges. Capping them at half of the range leaves room to increment. The
+        // replica's own generation is never raised beyond a limit, so it needs no cap.
+        let missed = |generation: u64, horizon| MissedPurges {
             generation: generation.min(u64::MAX / 2),
             horizon: stamp(horizon),
         };
@@ -411,28 +422,17 @@ impl Ledger {
         for member in written.members.iter() {
             // The tuple is (node id, generation, horizon, flags).
             let node = NodeId::new(member.0.to_native());
-            let absence = absence(member.1.to_native(), member.2.to_native());
-            members.insert(node, LedgerEntry::from_flags(absence, member.3));
+            let missed = missed(member.1.to_native(), member.2.to_native());
+            members.insert(node, LedgerEntry::from_flags(missed, member.3));
         }
 
         Some(Self {
             members,
-            rest: absence(written.rest.0.to_native(), written.rest.1.to_native()),
-            own: absence(written.own.0.to_native(), written.own.1.to_native()),
-            cleansed: written.cleansed.to_native(),
-            floor: stamp(written.floor.to_native()),
+            rest: missed(written.rest.0.to_native(), written.rest.1.to_native()),
+            own: missed(written.own.0.to_native(), written.own.1.to_native()),
+            generation: written.generation.to_native(),
+            watermark: stamp(written.watermark.to_native()),
         })
-    }
-
-    /// Encodes the ledger for the storage.
-    pub(crate) fn to_mark(&self) -> Bytes {
-        let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&self.written());
-        Bytes::copy_from_slice(&bytes.expect("numbers in memory: nothing that could fail"))
-    }
-
-    /// Decodes a stored ledger, or returns `None` if the bytes are invalid.
-    pub(crate) fn from_mark(mark: Bytes) -> Option<Self> {
-        Self::read(&*View::<Written>::new(mark).ok()?)
     }
 }
 

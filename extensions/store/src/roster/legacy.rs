@@ -1,100 +1,128 @@
-//! The rules for storages of releases up to 0.1.4 (PROTOCOL.md §6.9).
+//! The rules for the files of releases 0.1.1 to 0.1.4 (PROTOCOL.md §6.9). A reader can skip this
+//! module: it matters only where such files are in use.
 //!
-//! An old store has purged tombstones without absent replicas, and noted an absence for each. The
-//! term [`TERM_BEFORE`] stands for a storage's whole time under releases that know no keepers.
+//! - A *legacy store* last ran 0.1.1 or 0.1.2. It has ledgers, but no roster. It has purged
+//!   tombstones without its absent replicas, and has noted the purges that each has missed.
+//! - A *legacy leaver* has left such a store, and so could not remove itself from a roster.
+//! - A *legacy voter* was added to its roster by a release up to 0.1.4, which registers no
+//!   participants. [`SESSION_BEFORE`] stands for its storage's whole time under those releases.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! [`SavedState::upgrade_on_open`] and [`SavedState::may_have_purged_unregistered`] are steps of
+//! opening the file. The other rules cannot be, because they depend on the peers' reports.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeMap;
 
-use super::census::{Census, Peer};
-use super::keepers::{KeeperId, Record, TERM_BEFORE};
-use super::keeping::Keeping;
-use super::ledger::Absence;
-use super::state::State;
-use super::{Origin, Roster, Voter};
+use chinwag::protocol::time::WallTime;
+use chinwag::{NodeId, Timestamp};
+
+use super::ledger::{PeerLedger, WATERMARK_MIN};
+use super::participants::{SESSION_BEFORE, SessionRecord};
+use super::registry::PurgeRegistry;
+use super::replica_set::ReplicaSet;
+use super::state::SavedState;
+use super::{Lineage, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
 
-impl State {
-    /// Returns the first record of a storage that has voted under a release up to 0.1.4. A joining
-    /// one may have missed purges, and gets none unless it is upgraded in the middle of a merge.
-    pub(super) fn upgraded_record(&self) -> Option<Record> {
-        let mut record = Record::of_term(TERM_BEFORE);
-        if !self.join.is_joining {
-            return Some(record);
+impl SavedState {
+    /// Gives a storage that has no record of its own the one that its past implies. A joining
+    /// replica may have missed purges, and gets none unless it is in the middle of a merge.
+    pub(super) fn upgrade_on_open(&mut self) {
+        let mut record = SessionRecord::of_session(SESSION_BEFORE);
+        let is_merging = self.agreement.keeps_all && self.registry == PurgeRegistry::default();
+        if !self.join.is_joining && self.own_record() == SessionRecord::default() {
+            self.note_own(record);
+        } else if self.join.is_joining && is_merging {
+            // The replica has voted in the store that lost the merge, so it counts as intact.
+            record.promotion.session = SESSION_BEFORE;
+            self.note_own(record);
         }
 
-        let is_merging = self.agreement.keeps_all && self.keeping == Keeping::default();
-        if !is_merging {
-            return None;
+        // A release up to 0.1.9 can have added the replica to the roster without this step.
+        if self.is_in_roster() {
+            self.deregister_legacy_session();
         }
-
-        // The replica has voted in the store that lost the merge, so it counts as intact.
-        record.admission.term = TERM_BEFORE;
-        Some(record)
     }
 
-    /// Enters the voters that a release up to 0.1.4 has admitted, and which may never run this one
-    /// (PROTOCOL.md §6.9.6). The local replica is among them even if it has no roster yet.
-    pub(super) fn enter_earlier_voters(&mut self) {
+    /// Returns whether a release up to 0.1.4 has run on this storage since a later one, and may
+    /// have purged without the participants outside the roster (PROTOCOL.md §6.9.6). Only such a
+    /// release raises the ledger's watermark above the `copy` in the registry's mark.
+    pub(crate) fn may_have_purged_unregistered(&self, copy: Timestamp) -> bool {
+        self.ledger.watermark > copy.max(WATERMARK_MIN) && self.outside_roster().next().is_some()
+    }
+
+    /// Registers the legacy voters, which may never run this release (PROTOCOL.md §6.9.6). The
+    /// local replica is among them even if it has no roster yet.
+    pub(super) fn register_legacy_voters(&mut self) {
         let mut records = Vec::new();
-        for keeper in self.roster().keeper_ids().chain([self.own_id()]) {
-            if self.is_unrecorded_voter(keeper) {
-                let admission = self.admission(keeper.id, TERM_BEFORE);
-                records.push((keeper, Record { admission, ..Record::of_term(TERM_BEFORE) }));
+        for voter in self.roster().replica_ids().chain([self.own_id()]) {
+            // This release would have recorded a promotion, or a deregistered first session.
+            let known = self.participants().record(voter);
+            let is_legacy = !known.has_voted() && known.deregistered == 0;
+            if is_legacy && !self.ledger.get(voter.id).is_removed() {
+                let mut record = SessionRecord::of_session(SESSION_BEFORE);
+                record.promotion = self.promotion(voter.id, SESSION_BEFORE);
+                records.push((voter, record));
             }
         }
 
-        self.keeping.keepers.merge(records);
+        self.registry.participants.merge(records);
     }
 
-    /// Returns whether the voter `keeper` must have got its seat under a release up to 0.1.4, and
-    /// is not forgotten. This release would have recorded an admission, or a released first term.
-    fn is_unrecorded_voter(&self, keeper: KeeperId) -> bool {
-        let record = self.keepers().record(keeper);
-        let is_forgotten = self.ledger.get(keeper.id).is_removed();
-        !record.has_voted() && record.released == 0 && !is_forgotten
-    }
-
-    /// Marks a joining replica's term [`TERM_BEFORE`] as released, unless the voters had entered it
-    /// before it lost its seat (PROTOCOL.md §6.9.6).
+    /// Marks a joining replica's session [`SESSION_BEFORE`] as deregistered, unless the voters had
+    /// registered it before its removal (PROTOCOL.md §6.9.6).
     ///
-    /// Purges have not waited for such a replica. But once it is seated again, the voters take it
-    /// for one of those that [`Self::enter_earlier_voters`] is for, and it would pass for intact.
-    /// So call this before it gets a seat, and after it has merged its keepers with the voters'.
-    pub(crate) fn release_unprotected_term(&mut self) {
+    /// Purges have not waited for such a replica. But once it is in the roster again, the voters
+    /// take it for one of those that [`Self::register_legacy_voters`] is for, and it would pass for
+    /// intact. So call this before it is added, and after it has merged its list of participants
+    /// with the voters'.
+    pub(crate) fn deregister_legacy_session(&mut self) {
         if self.join.is_joining && !self.own_record().has_voted() {
-            self.keeping.keepers.merge(vec![(self.own_id(), Record::of_new_replica())]);
+            self.note_own(SessionRecord::of_new_replica());
         }
     }
 }
 
-impl Census<'_> {
-    /// Returns the purges that the local replica has missed, as the median of the other live
-    /// voters' reports (PROTOCOL.md §6.9.5).
-    pub(crate) fn own_absence(&self) -> Absence {
-        let mut absences: Vec<Absence> = self
-            .voting_peers()
-            .map(|peer| self.absence_reported_by(peer).unwrap_or_default())
-            .collect();
-
-        // Most voters report at least this generation, so a minority cannot raise it.
-        absences.sort_by_key(|absence| std::cmp::Reverse(absence.generation));
-        absences.get(absences.len() / 2).copied().unwrap_or_default()
-    }
-
-    /// Returns the purges that the local replica has missed according to `peer`. A report under
-    /// another roster counts as none, because it may be from before the replica was seated.
-    pub(super) fn absence_reported_by(&self, peer: &Peer<'_>) -> Option<Absence> {
-        let holds_roster = peer.badge().is_some_and(|badge| badge.holds(self.roster().id()));
-        if !holds_roster {
-            return None;
+impl ReplicaSet<'_> {
+    /// Returns the absent replicas that count for the upgrade of a legacy store (PROTOCOL.md
+    /// §6.9.2). Such a store does without one replica that has left, but not without more.
+    pub(super) fn missing_of_legacy_store(&self) -> Vec<NodeId> {
+        let mut absent = self.absent_members();
+        if let Some(position) = absent.iter().position(|id| self.has_left(*id)) {
+            absent.remove(position);
         }
-
-        Some(peer.statement()?.absence(self.state.me))
+        absent
     }
 
-    /// Returns the first roster for an old store, or `None` until enough of its replicas are live
+    /// Copies into `state` the absent replicas in a peer's `ledger`. Without a roster, only the
+    /// ledgers tell which replicas the store has.
+    pub(super) fn copy_legacy_members(&self, state: &mut SavedState, ledger: &PeerLedger) {
+        for &id in ledger.members.keys().filter(|id| !self.is_live(**id)) {
+            state.ledger.entry(id);
+            if ledger.removed.contains(&id) {
+                state.ledger.remove(id);
+            } else if ledger.left.contains(&id) {
+                state.ledger.note_left(id);
+            }
+        }
+    }
+
+    /// Notes each leaver as a legacy one. Call it only while there is no roster.
+    pub(super) fn note_legacy_leavers(&self, state: &mut SavedState, wall: WallTime) {
+        for id in self.absent_members().into_iter().filter(|id| self.has_left(*id)) {
+            state.note_away(id, wall).is_legacy_leaver = true;
+        }
+    }
+
+    /// Returns the one legacy leaver that a ballot may do without (PROTOCOL.md §6.9.3).
+    pub(super) fn legacy_leaver(&self) -> Option<NodeId> {
+        let away = &self.state.agreement.away;
+        let mut leavers = self.roster().ids().filter(|id| self.has_left(*id));
+        leavers.find(|id| away.get(id).is_some_and(|away| away.is_legacy_leaver))
+    }
+
+    /// Returns the first roster for a legacy store, or `None` until enough of its replicas are live
     /// (PROTOCOL.md §6.9.2).
     pub(super) fn upgrade(&self) -> Option<Roster> {
         let peers = self.peers.iter().filter(|peer| peer.has_store());
@@ -120,26 +148,6 @@ impl Census<'_> {
             return None;
         }
         let number = voters.len() as u64;
-        Some(Roster::new(number, Origin::UPGRADED, voters))
-    }
-
-    /// Makes the local voter join again if it is an old copy, or an old store has purged without
-    /// it.
-    pub(super) fn review_own_absence(&self, state: &mut State) {
-        // A replica without a seat is joining, and the voters clear its absence when they add it.
-        if !state.is_seated() {
-            return;
-        }
-
-        state.ledger.own.merge(self.own_absence());
-        if let Some(generation) = self.overruled_generation() {
-            state.ledger.cleansed = state.ledger.cleansed.max(generation);
-        }
-
-        if !state.ledger.is_cleansed() && state.is_voting() {
-            // A purge has passed this replica by, so it is not intact.
-            state.keeping.keepers.release(|keeper, _| keeper.id == self.state.me);
-            state.start_joining();
-        }
+        Some(Roster::new(number, Lineage::UPGRADED, voters))
     }
 }

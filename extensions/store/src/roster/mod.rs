@@ -6,30 +6,30 @@
 //! | type | job |
 //! |---|---|
 //! | [`Roster`] | the numbered list of voters on which replicas agree |
-//! | [`keepers::Keepers`] | the replicas for which purges wait, voters or not |
-//! | [`receipts::Receipts`] | the tombstones that each keeper is known to hold |
-//! | [`state::State`] | one replica's saved state, and its Paxos acceptor rules |
-//! | [`badge::Badge`] | the sender's phase, storage id and roster id in a message header |
-//! | [`census::Census`] | the saved state and live replicas; decides quorums and roster changes |
+//! | [`participants::Participants`] | the replicas for which purges wait, voters or not |
+//! | [`receipts::Receipts`] | the tombstones that each participant is known to hold |
+//! | [`state::SavedState`] | one replica's saved state, and its Paxos acceptor rules |
+//! | [`summary::ReplicaSummary`] | the sender's phase, storage id and roster id in a message header |
+//! | [`replica_set::ReplicaSet`] | the saved state and live replicas; decides quorums and roster changes |
 
-pub(crate) mod badge;
-pub(crate) mod census;
 pub(crate) mod changes;
-pub(crate) mod claims;
 pub(crate) mod clocks;
 pub(crate) mod count;
-mod earlier;
+mod deregistration;
 pub(crate) mod founding;
 pub(crate) mod join;
-pub(crate) mod keepers;
-pub(crate) mod keeping;
 pub(crate) mod ledger;
+mod legacy;
 pub(crate) mod old_copy;
+pub(crate) mod participants;
+pub(crate) mod raw;
 pub(crate) mod receipts;
-mod release;
+pub(crate) mod registry;
 mod remedies;
 mod removal;
+pub(crate) mod replica_set;
 pub(crate) mod state;
+pub(crate) mod summary;
 pub(crate) mod vetting;
 
 use std::collections::BTreeMap;
@@ -41,8 +41,8 @@ use chinwag::protocol::rng::mix;
 use chinwag::{NodeId, message};
 
 use crate::model::limits::ROSTER_MAX;
-use claims::{GenerationClaim, Invalid};
-use keepers::KeeperId;
+use participants::ReplicaId;
+use raw::{Invalid, RawCounter};
 
 /// A numbered list of the voters: the replicas that count for a quorum. The default has the number
 /// 0 and means that there is no roster.
@@ -57,21 +57,21 @@ pub(crate) struct Roster {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RosterId {
     pub(crate) number: u64,
-    pub(crate) origin: Origin,
+    pub(crate) lineage: Lineage,
     /// A hash of the voters. It orders two rosters that were made without a common majority.
     pub(crate) digest: u64,
 }
 
-/// The random id of a chain of rosters, called their origin. Within one chain, each roster was
+/// The random id of a chain of rosters, called their lineage. Within one chain, each roster was
 /// agreed by the voters of the one before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Origin(pub(crate) u64);
+pub(crate) struct Lineage(pub(crate) u64);
 
-impl Origin {
-    /// The origin of the rosters of a store that was created by release 0.1.1 or 0.1.2.
+impl Lineage {
+    /// The lineage of the rosters of a store that was created by release 0.1.1 or 0.1.2.
     pub(crate) const UPGRADED: Self = Self(0);
 
-    /// Makes an origin from a random number. The result is never [`Origin::UPGRADED`].
+    /// Makes a lineage from a random number. The result is never [`Lineage::UPGRADED`].
     pub(crate) const fn drawn(random: u64) -> Self {
         Self(random | 1)
     }
@@ -101,23 +101,24 @@ pub(crate) struct Voter {
 }
 
 impl Voter {
-    /// Returns the hash of the voter's data centre, or [`Site::UNKNOWN`].
-    pub(crate) fn site(&self) -> Site {
-        self.data_center.as_ref().map_or(Site::UNKNOWN, |name| Site(fnv1a(name.as_bytes())))
+    /// Returns the hash of the voter's data centre, or [`DataCenterId::UNKNOWN`].
+    pub(crate) fn dc(&self) -> DataCenterId {
+        let Some(name) = &self.data_center else { return DataCenterId::UNKNOWN };
+        DataCenterId(fnv1a(name.as_bytes()))
     }
 }
 
 /// The hash of a data centre's name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Site(pub(crate) u64);
+pub(crate) struct DataCenterId(pub(crate) u64);
 
-impl Site {
+impl DataCenterId {
     pub(crate) const UNKNOWN: Self = Self(0);
 }
 
 /// The difference between a roster and the next one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum RosterChange {
     /// Adds a voter, or corrects its data centre.
     Add(NodeId, Voter),
     Remove(NodeId),
@@ -125,16 +126,16 @@ pub(crate) enum Change {
 
 impl Roster {
     /// Creates a roster. Its id includes a hash of the voters, so that two different rosters with
-    /// the same number and origin still have an order.
-    pub(crate) fn new(number: u64, origin: Origin, voters: BTreeMap<NodeId, Voter>) -> Self {
+    /// the same number and lineage still have an order.
+    pub(crate) fn new(number: u64, lineage: Lineage, voters: BTreeMap<NodeId, Voter>) -> Self {
         let mut digest = 0;
         for (id, voter) in &voters {
-            for field in [id.get(), voter.storage.0, voter.site().0] {
+            for field in [id.get(), voter.storage.0, voter.dc().0] {
                 digest = mix(digest ^ field);
             }
         }
 
-        Self { id: RosterId { number, origin, digest }, voters }
+        Self { id: RosterId { number, lineage, digest }, voters }
     }
 
     pub(crate) const fn id(&self) -> RosterId {
@@ -143,6 +144,11 @@ impl Roster {
 
     pub(crate) const fn exists(&self) -> bool {
         self.id.number > 0
+    }
+
+    /// Returns whether the roster descends from that of a [`legacy`] store.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.id.lineage == Lineage::UPGRADED
     }
 
     pub(crate) const fn voters(&self) -> &BTreeMap<NodeId, Voter> {
@@ -165,13 +171,13 @@ impl Roster {
     }
 
     /// Returns the node id and the storage id of each voter.
-    pub(crate) fn keeper_ids(&self) -> impl Iterator<Item = KeeperId> {
-        self.voters.iter().map(|(id, voter)| KeeperId { id: *id, storage: voter.storage })
+    pub(crate) fn replica_ids(&self) -> impl Iterator<Item = ReplicaId> {
+        self.voters.iter().map(|(id, voter)| ReplicaId { id: *id, storage: voter.storage })
     }
 
     /// Returns the node id and the storage id of the voter `id`, if there is one.
-    pub(crate) fn keeper_id(&self, id: NodeId) -> Option<KeeperId> {
-        Some(KeeperId { id, storage: self.voters.get(&id)?.storage })
+    pub(crate) fn replica_id(&self, id: NodeId) -> Option<ReplicaId> {
+        Some(ReplicaId { id, storage: self.voters.get(&id)?.storage })
     }
 
     /// Returns the voters that are known to be in `data_center`.
@@ -183,34 +189,34 @@ impl Roster {
     }
 
     /// Returns whether the replica with this id and storage is a voter.
-    pub(crate) fn seats(&self, id: NodeId, storage: StorageId) -> bool {
+    pub(crate) fn includes(&self, id: NodeId, storage: StorageId) -> bool {
         self.voters.get(&id).is_some_and(|voter| voter.storage == storage)
     }
 
-    /// Returns the next roster: this one with `change` applied, the next number, and `origin`. That
-    /// is this roster's own origin, unless most of its voters are gone (PROTOCOL.md §6.8.4).
+    /// Returns the next roster: this one with `change` applied, the next number, and `lineage`.
+    /// That is this roster's own lineage, unless most of its voters are gone (PROTOCOL.md §6.8.4).
     ///
     /// Only one voter changes, so each majority of this roster overlaps each of the next. The
     /// result is only a proposal, and the caller decides whether `change` is allowed.
-    pub(crate) fn next(&self, change: Change, origin: Origin) -> Self {
+    pub(crate) fn next(&self, change: RosterChange, lineage: Lineage) -> Self {
         let mut voters = self.voters.clone();
         match change {
-            Change::Add(id, voter) => voters.insert(id, voter),
-            Change::Remove(id) => voters.remove(&id),
+            RosterChange::Add(id, voter) => voters.insert(id, voter),
+            RosterChange::Remove(id) => voters.remove(&id),
         };
 
-        Self::new(self.id.number + 1, origin, voters)
+        Self::new(self.id.number + 1, lineage, voters)
     }
 
     /// Returns the roster in serialized form.
-    pub(crate) fn to_claim(&self) -> RosterClaim {
+    pub(crate) fn to_raw(&self) -> RawRoster {
         let voter = |(id, voter): (&NodeId, &Voter)| {
             (id.get(), voter.storage.0, voter.data_center.as_deref().map(str::to_owned))
         };
 
         let number = self.id.number.into();
-        let origin = self.id.origin.0;
-        RosterClaim { number, origin, voters: self.voters.iter().map(voter).collect() }
+        let lineage = self.id.lineage.0;
+        RawRoster { number, lineage, voters: self.voters.iter().map(voter).collect() }
     }
 }
 
@@ -230,9 +236,10 @@ impl fmt::Display for Roster {
 /// A roster in serialized form, for a message or the storage. It is not yet validated.
 #[message]
 #[derive(Clone, Debug)]
-pub(crate) struct RosterClaim {
-    pub(crate) number: GenerationClaim,
-    pub(crate) origin: u64,
+pub(crate) struct RawRoster {
+    pub(crate) number: RawCounter,
+    #[layout(rename = "origin")]
+    pub(crate) lineage: u64,
     /// The id, storage and data centre of each voter.
     pub(crate) voters: Vec<(u64, u64, Option<String>)>,
 }
@@ -240,7 +247,7 @@ pub(crate) struct RosterClaim {
 /// The maximum length of a data centre's name, in bytes. It equals the limit of a node's metadata.
 const DATA_CENTER_LEN_MAX: usize = 512;
 
-impl ArchivedRosterClaim {
+impl ArchivedRawRoster {
     /// Validates a roster. The number 0 stands for no roster, and only that one has no voters.
     pub(crate) fn check(&self) -> Result<Roster, Invalid> {
         let number = self.number.check("the number of the roster")?;
@@ -262,7 +269,7 @@ impl ArchivedRosterClaim {
             let storage = StorageId(voter.1.to_native());
             voters.insert(NodeId::new(voter.0.to_native()), Voter { storage, data_center });
         }
-        Ok(Roster::new(number, Origin(self.origin.to_native()), voters))
+        Ok(Roster::new(number, Lineage(self.lineage.to_native()), voters))
     }
 }
 

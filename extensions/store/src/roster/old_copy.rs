@@ -1,11 +1,11 @@
 //! The rules by which replicas recognise an *old copy*: a storage that was restored from before a
 //! purge which its replica had confirmed (PROTOCOL.md §6.5.9).
 //!
-//! An old copy has missed a purge, like a voter of an old store (§6.9.5), so the same two records
-//! serve. Each confirmation raises the replica's own generation, `Ledger::cleansed`. Its peers save
-//! that number in its absence, and *accuse* it if it shows a lower one.
+//! An old copy has missed a purge. Each confirmation raises the replica's own generation,
+//! `Ledger::generation`. Its peers save that number in their ledgers, and *accuse* it if it shows a
+//! lower one.
 //!
-//! The floor cannot serve instead: a receipt does not raise it, nor does a late tombstone.
+//! The watermark cannot serve instead: a receipt does not raise it, nor does a late tombstone.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use chinwag::client::Headers;
 use chinwag::{NodeId, Timestamp};
 
-use super::badge::{Badge, Phase};
-use super::census::Census;
-use super::keepers::KeeperId;
-use super::ledger::Statement;
-use super::state::State;
-use super::{Origin, RosterId, is_majority};
+use super::ledger::{MissedPurges, PeerLedger};
+use super::participants::ReplicaId;
+use super::replica_set::{LivePeer, ReplicaSet};
+use super::state::SavedState;
+use super::summary::{Phase, ReplicaSummary};
+use super::{RosterId, is_majority};
 use crate::model::limits::GENERATION_MAX;
 
 /// The greatest generation that confirmations reach, and that a peer is believed. The other half
@@ -28,7 +28,7 @@ const CONFIRMED_MAX: u64 = GENERATION_MAX / 2;
 
 /// For each voter, the wall time at which the latest complete exchange with it began. The local
 /// replica has had every document that this voter held then.
-pub(crate) type ComparedAt = BTreeMap<KeeperId, Timestamp>;
+pub(crate) type ComparedAt = BTreeMap<ReplicaId, Timestamp>;
 
 /// The generations with which the voters of one roster have confirmed a purge.
 pub(crate) struct Confirmations {
@@ -60,7 +60,7 @@ impl Confirmations {
         [self.roster].into_iter().chain(pairs).flat_map(u64::to_le_bytes).collect()
     }
 
-    /// Decodes the header. A janitor of release 0.2.0 sends none.
+    /// Decodes the header. A coordinator of release 0.2.0 sends none.
     pub(crate) fn of(headers: &Headers) -> Option<Self> {
         let (roster, pairs) = headers.get(Self::HEADER)?.as_chunks().0.split_first()?;
         let decode = |[voter, generation]: &[[u8; 8]; 2]| {
@@ -71,10 +71,10 @@ impl Confirmations {
     }
 }
 
-impl State {
+impl SavedState {
     /// Records that the voter `id` has reached `generation`.
     pub(super) fn note_generation(&mut self, id: NodeId, generation: u64) {
-        let known = &mut self.ledger.entry(id).absence.generation;
+        let known = &mut self.ledger.entry(id).missed.generation;
         *known = generation.min(CONFIRMED_MAX).max(*known);
     }
 
@@ -93,65 +93,106 @@ impl State {
     }
 
     /// Raises each voter's horizon, up to which an old copy of it loses the documents that this
-    /// replica lacks. Beyond the floor none was purged, and beyond the latest exchange one may not
-    /// have arrived yet.
+    /// replica lacks. Beyond the watermark none was purged, and beyond the latest exchange one may
+    /// not have arrived yet.
     pub(crate) fn raise_horizons(&mut self, compared_at: &ComparedAt) {
         for (voter, began) in compared_at {
-            let horizon = self.ledger.floor.min(*began);
-            if self.roster().seats(voter.id, voter.storage)
+            let horizon = self.ledger.watermark.min(*began);
+            if self.roster().includes(voter.id, voter.storage)
                 && let Some(entry) = self.ledger.members.get_mut(&voter.id)
             {
-                entry.absence.horizon = entry.absence.horizon.max(horizon);
+                entry.missed.horizon = entry.missed.horizon.max(horizon);
             }
         }
     }
 
-    /// Returns whether the sender of `statement` knows of a later generation of the local replica.
-    pub(crate) fn is_accused_by(&self, statement: &Statement) -> bool {
-        statement.absence(self.me).generation > self.ledger.cleansed
+    /// Returns whether the sender of `ledger` knows of a later generation of the local replica.
+    pub(crate) fn is_accused_by(&self, ledger: &PeerLedger) -> bool {
+        ledger.missed(self.me).generation > self.ledger.generation
     }
 
     /// Returns whether the sender `id` votes, but shows a lower `generation` than it has had.
-    pub(crate) fn accuses(&self, id: NodeId, badge: &Badge, generation: u64) -> bool {
-        badge.votes_in(self.roster(), id) && self.knows_later_generation(id, generation)
+    pub(crate) fn accuses(&self, id: NodeId, summary: &ReplicaSummary, generation: u64) -> bool {
+        summary.votes_in(self.roster(), id) && self.knows_later_generation(id, generation)
     }
 
     /// Returns whether the replica `id` has just started, and is an old copy by its `generation`.
     /// A ready one only seems so, in a message that its next confirmation has overtaken.
-    pub(crate) fn accuses_starting(&self, id: NodeId, badge: &Badge, generation: u64) -> bool {
-        badge.phase == Phase::Behind && self.knows_later_generation(id, generation)
+    pub(crate) fn accuses_starting(&self, id: NodeId, phase: Phase, generation: u64) -> bool {
+        phase == Phase::Behind && self.knows_later_generation(id, generation)
     }
 
     fn knows_later_generation(&self, id: NodeId, generation: u64) -> bool {
-        generation < self.ledger.get(id).absence.generation
+        generation < self.ledger.get(id).missed.generation
     }
 }
 
-impl Census<'_> {
-    /// Copies into `state` what a voter's `statement` says of the absent voters, from which a
+impl ReplicaSet<'_> {
+    /// Copies into `state` what a voter's `ledger` says of the absent voters, from which a
     /// joining replica has not heard. Call it once the replica has had that voter's documents.
-    pub(crate) fn inherit_absences(&self, state: &mut State, statement: &Statement) {
+    pub(crate) fn inherit_missed(&self, state: &mut SavedState, ledger: &PeerLedger) {
         for id in self.missing() {
-            let Some(absence) = statement.members.get(&id) else { continue };
-            state.ledger.entry(id).absence.merge(*absence);
+            let Some(missed) = ledger.members.get(&id) else { continue };
+            state.ledger.entry(id).missed.merge(*missed);
+        }
+    }
+
+    /// Returns the purges that the local replica has missed, as the median of the other live
+    /// voters' reports (PROTOCOL.md §6.9.5).
+    pub(crate) fn own_missed_purges(&self) -> MissedPurges {
+        let reports = self.voting_peers().map(|peer| self.missed_according_to(peer));
+        let mut all_missed = Vec::from_iter(reports.map(Option::unwrap_or_default));
+
+        // Most voters report at least this generation, so a minority cannot raise it.
+        all_missed.sort_by_key(|missed| std::cmp::Reverse(missed.generation));
+        all_missed.get(all_missed.len() / 2).copied().unwrap_or_default()
+    }
+
+    /// Returns the purges that the local replica has missed according to `peer`. A report under
+    /// another roster counts as none, because it may be from before the replica was added.
+    fn missed_according_to(&self, peer: &LivePeer<'_>) -> Option<MissedPurges> {
+        if !peer.summary()?.holds(self.roster().id()) {
+            return None;
+        }
+
+        Some(peer.ledger()?.missed(self.state.me))
+    }
+
+    /// Makes the local voter join again if it is an old copy, or a legacy store has purged without
+    /// it.
+    pub(super) fn review_missed_purges(&self, state: &mut SavedState) {
+        // A replica outside the roster is joining, and its addition clears its missed purges.
+        if !state.is_in_roster() {
+            return;
+        }
+
+        state.ledger.own.merge(self.own_missed_purges());
+        if let Some(generation) = self.overruled_generation() {
+            state.ledger.generation = state.ledger.generation.max(generation);
+        }
+
+        if !state.ledger.has_latest_generation() && state.is_voting() {
+            // A purge has passed this replica by, so it is not intact.
+            state.deregister_node(self.state.me);
+            state.start_joining();
         }
     }
 
     /// Returns whether all live voters have reported, and most do not accuse the local replica.
     fn is_cleared(&self) -> bool {
-        self.voting_peers().all(|peer| peer.statement().is_some())
-            && self.own_absence().generation <= self.state.ledger.cleansed
+        self.voting_peers().all(|peer| peer.ledger().is_some())
+            && self.own_missed_purges().generation <= self.state.ledger.generation
     }
 
     /// Returns the greatest generation that the other voters know for the local replica, if all
     /// have reported and have cleared it. The replica takes that over, because its accusers would
     /// be the majority whenever the others are away.
-    pub(super) fn overruled_generation(&self) -> Option<u64> {
-        let reports = self.voting_peers().filter_map(|peer| self.absence_reported_by(peer));
-        let generations = Vec::from_iter(reports.map(|absence| absence.generation));
+    fn overruled_generation(&self) -> Option<u64> {
+        let reports = self.voting_peers().filter_map(|peer| self.missed_according_to(peer));
+        let generations = Vec::from_iter(reports.map(|missed| missed.generation));
 
-        // In an old store, a generation counts missed purges, which the others may hear of later.
-        let is_decided = self.roster().id().origin != Origin::UPGRADED
+        // In a legacy store, a generation counts missed purges, which the others may hear of later.
+        let is_decided = !self.roster().is_upgraded()
             && generations.len() + 1 == self.roster().size()
             && self.state.is_voting()
             && self.is_cleared();
@@ -160,14 +201,14 @@ impl Census<'_> {
 
     /// Returns whether a voter accuses the local replica, and the others have not cleared it.
     pub(crate) fn may_be_old_copy(&self) -> bool {
-        let mut statements = self.voting_peers().filter_map(|peer| peer.statement());
-        statements.any(|statement| self.state.is_accused_by(statement)) && !self.is_cleared()
+        let mut ledgers = self.voting_peers().filter_map(|peer| peer.ledger());
+        ledgers.any(|ledger| self.state.is_accused_by(ledger)) && !self.is_cleared()
     }
 
     /// Returns the local replica's generation after one more confirmation. It stays as it is until
     /// the replica is cleared, because an old copy would otherwise catch up with its accusers.
     pub(crate) fn next_generation(&self) -> u64 {
-        let generation = self.state.ledger.cleansed;
+        let generation = self.state.ledger.generation;
         let may_rise = self.state.is_voting() && self.is_cleared() && generation < CONFIRMED_MAX;
         generation + u64::from(may_rise)
     }
@@ -175,14 +216,14 @@ impl Census<'_> {
     /// Returns whether the local replica is an old copy that may still lack `Quorum` writes which
     /// it has acknowledged, after its exchanges with the voters `compared`.
     pub(crate) fn lacks_forgotten_writes(&self, compared: &BTreeSet<NodeId>) -> bool {
-        // In an old store, a voter that has missed a purge was merely absent.
-        if self.state.ledger.is_cleansed() || self.roster().id().origin == Origin::UPGRADED {
+        // In a legacy store, a voter that has missed a purge was merely absent.
+        if self.state.ledger.has_latest_generation() || self.roster().is_upgraded() {
             return false;
         }
 
-        // A joining voter sends its own documents, and those of a released one are given up.
+        // A joining voter sends its own documents, and those of a deregistered one are given up.
         let is_excused = |id: NodeId| {
-            self.is_about_to_vote(id) || self.is_gone(id) || !self.state.keepers().contains(id)
+            self.is_about_to_vote(id) || self.is_gone(id) || !self.state.participants().contains(id)
         };
         let mut others = self.roster().ids().filter(|id| *id != self.state.me);
         !is_majority(compared.len(), self.roster().size() - 1)

@@ -1,11 +1,11 @@
 //! Wrappers for numbers from a peer, which cannot be used before validation (PROTOCOL.md
 //! §6.6.2).
 //!
-//! Each claim type keeps its number in a private field, which only its methods release. They
-//! compare the number with the receiver's own clock and limits, never with another peer's values.
+//! A *raw* value comes from a message or the storage, and is not validated yet. Its type keeps the
+//! number in a private field, which only its methods give out. They compare the number with the
+//! receiver's own clock and limits, never with another peer's values.
 //!
-//! A *purge record* is a horizon or a floor. The claim type of a generation also serves for the
-//! numbers of rosters, ballots and terms, which have the same limit.
+//! A *purge record* is a horizon or a GC watermark.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -16,11 +16,11 @@ use chinwag::{Status, Timestamp, message};
 
 use crate::model::limits::{CLOCK_APART_MAX, GENERATION_MAX, STAMP_AHEAD_MAX};
 
-/// A turn: the sequence number that a replica takes before it reads the documents of a message. The
-/// message is refused if its turn precedes the sender's confirmation of a purge (PROTOCOL.md
-/// §6.5.2).
+/// The sequence number that a replica takes before it reads the documents of a message. The message
+/// is refused if this number precedes the sender's confirmation of a purge (PROTOCOL.md §6.5.2).
+#[message]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ReadTurn {
+pub(crate) struct Seqno {
     pub(crate) epoch: u64,
     pub(crate) count: u64,
 }
@@ -57,25 +57,30 @@ pub(crate) fn later(wall: WallTime, time: Duration) -> Timestamp {
     Timestamp::at(WallTime::from_nanos(wall.as_nanos().saturating_add(nanos(time))))
 }
 
+/// Returns the timestamp for `wall - time`, saturating at 0.
+pub(crate) fn earlier(wall: WallTime, time: Duration) -> Timestamp {
+    Timestamp::at(WallTime::from_nanos(wall.as_nanos().saturating_sub(nanos(time))))
+}
+
 /// A timestamp in a message, not yet validated: that of a document, or of a purge record.
 #[message]
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StampClaim(u64);
+pub(crate) struct RawStamp(u64);
 
-impl From<Timestamp> for StampClaim {
+impl From<Timestamp> for RawStamp {
     fn from(stamp: Timestamp) -> Self {
         Self(stamp.get())
     }
 }
 
 #[cfg(any(test, feature = "fuzzing"))]
-impl From<u64> for StampClaim {
+impl From<u64> for RawStamp {
     fn from(raw: u64) -> Self {
         Self(raw)
     }
 }
 
-impl ArchivedStampClaim {
+impl ArchivedRawStamp {
     /// Validates a document's timestamp: it must not be 0, or more than [`STAMP_AHEAD_MAX`] ahead
     /// of the receiver's wall clock.
     pub(crate) fn check(&self, bounds: &Bounds) -> Result<Timestamp, Invalid> {
@@ -84,7 +89,7 @@ impl ArchivedStampClaim {
         if is_allowed { Ok(stamp) } else { Err(Invalid("a stamp")) }
     }
 
-    /// Validates like [`ArchivedStampClaim::check`], but returns `None` for 0, which means no
+    /// Validates like [`ArchivedRawStamp::check`], but returns `None` for 0, which means no
     /// document.
     pub(crate) fn check_optional(&self, bounds: &Bounds) -> Result<Option<Timestamp>, Invalid> {
         if self.0.to_native() == 0 { Ok(None) } else { self.check(bounds).map(Some) }
@@ -103,18 +108,18 @@ impl ArchivedStampClaim {
 }
 
 /// A counter in a message, not yet validated: a count of missed purges, a roster number, a Paxos
-/// ballot, or the number of a term.
+/// ballot, or the number of a session.
 #[message]
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct GenerationClaim(u64);
+pub(crate) struct RawCounter(u64);
 
-impl From<u64> for GenerationClaim {
+impl From<u64> for RawCounter {
     fn from(generation: u64) -> Self {
         Self(generation)
     }
 }
 
-impl ArchivedGenerationClaim {
+impl ArchivedRawCounter {
     /// Returns the counter, or an error that names `field` if it exceeds [`GENERATION_MAX`].
     pub(crate) fn check(&self, field: &'static str) -> Result<u64, Invalid> {
         let generation = self.0.to_native();
@@ -122,36 +127,15 @@ impl ArchivedGenerationClaim {
     }
 }
 
-/// A turn (the sequence number that orders a message against purges) in wire form, not yet
-/// validated.
-#[message]
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct TurnClaim {
-    epoch: u64,
-    count: u64,
-}
-
-impl From<ReadTurn> for TurnClaim {
-    fn from(turn: ReadTurn) -> Self {
-        Self { epoch: turn.epoch, count: turn.count }
-    }
-}
-
-impl ArchivedTurnClaim {
-    /// Returns the sender's own turn without validation. It is only compared with other turns of
-    /// the same peer, and one that is too low can only make the message stale.
+impl ArchivedSeqno {
+    /// Decodes the sequence number. Any value is allowed: one that is too low only makes its own
+    /// message stale, and a node overrides one that is too high by retrying with a purge token
+    /// (PROTOCOL.md §6.5.2).
     ///
     /// Its epoch can differ from that of the connection either way, because a node whose clock is
     /// behind raises its epoch when it hears of its previous run.
-    pub(crate) fn of_sender(&self) -> ReadTurn {
-        ReadTurn { epoch: self.epoch.to_native(), count: self.count.to_native() }
-    }
-
-    /// Returns a turn that the sender reports for a third node, without validation. Too large a
-    /// turn is harmless: the third node overrides it by retrying with a ticket (PROTOCOL.md
-    /// §6.5.2).
-    pub(crate) fn of_third(&self) -> ReadTurn {
-        self.of_sender()
+    pub(crate) fn check(&self) -> Seqno {
+        Seqno { epoch: self.epoch.to_native(), count: self.count.to_native() }
     }
 }
 
@@ -159,15 +143,15 @@ impl ArchivedTurnClaim {
 /// clocks contradict it (PROTOCOL.md §6.2.5).
 #[message]
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClockClaim(u64);
+pub(crate) struct RawClock(u64);
 
-impl From<WallTime> for ClockClaim {
+impl From<WallTime> for RawClock {
     fn from(wall: WallTime) -> Self {
         Self(wall.as_micros())
     }
 }
 
-impl ArchivedClockClaim {
+impl ArchivedRawClock {
     /// Returns the reading. Any time is allowed.
     pub(crate) fn reading(&self) -> WallTime {
         WallTime::from_nanos(self.0.to_native().saturating_mul(1_000))

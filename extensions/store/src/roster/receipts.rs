@@ -1,11 +1,11 @@
-//! [`Receipts`]: the tombstones that each keeper is known to hold, and which may therefore be
+//! [`Receipts`]: the tombstones that each participant is known to hold, and which may therefore be
 //! purged in its absence (PROTOCOL.md §6.5.8).
 //!
-//! A receipt also names a *turn*, the sequence number of the keeper's messages. From that turn on,
-//! they hold no document that the tombstone deletes.
+//! A receipt also names a sequence number. From that number on, the participant's messages hold no
+//! document that the tombstone deletes.
 //!
 //! Each receipt names one tombstone. A stamp could not stand for all older ones, because a replica
-//! that returns can bring an old tombstone which the keeper has never seen.
+//! that returns can bring an old tombstone which the participant has never seen.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -13,21 +13,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::protocol::id::fnv1a;
 
-use super::claims::ReadTurn;
-use super::keepers::KeeperId;
+use super::participants::ReplicaId;
+use super::raw::Seqno;
 use crate::model::document::Version;
 use crate::model::key::Key;
 use crate::model::range::{hash_of, sum_of};
 
-/// The receipts of all keepers. They are not saved: losing one only delays a purge.
-pub(crate) type Receipts = BTreeMap<KeeperId, Held>;
+/// The receipts of all participants. They are not saved: losing one only delays a purge.
+pub(crate) type Receipts = BTreeMap<ReplicaId, HeldTombstones>;
 
-/// The tombstones that one keeper has durably held, or replaced by something newer.
+/// The tombstones that one participant has durably held, or replaced by something newer.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct HeldTombstones {
     pub(crate) tombstones: BTreeSet<TombstoneId>,
-    /// The keeper's turn from which its messages have no document that these tombstones delete.
-    pub(crate) turn: ReadTurn,
+    /// The participant's sequence number from which its messages have no document that these
+    /// tombstones delete.
+    pub(crate) seqno: Seqno,
 }
 
 /// A hash of a tombstone's keyspace, key and version, like those that exchanges compare.
@@ -42,8 +43,8 @@ impl TombstoneId {
     }
 }
 
-impl Held {
-    /// Returns whether the keeper has given a receipt for exactly this tombstone.
+impl HeldTombstones {
+    /// Returns whether the participant has given a receipt for exactly this tombstone.
     pub(crate) fn contains(&self, keyspace: &str, tombstone: &(Key, Version)) -> bool {
         self.tombstones.contains(&TombstoneId::of(keyspace, tombstone))
     }

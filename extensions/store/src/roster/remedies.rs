@@ -2,15 +2,16 @@
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
-use super::census::Census;
+use super::replica_set::ReplicaSet;
 
-impl Census<'_> {
+impl ReplicaSet<'_> {
     /// Returns the remedy for each lack of replicas that keeps the local one from getting ready.
     /// There is none if enough replicas are live, and only have to catch up.
     pub(crate) fn remedies(&self) -> Vec<&'static str> {
         let mut remedies = Vec::new();
 
-        if self.lacks_absent_voters() {
+        // Voters are absent, and the others cannot change the roster without them.
+        if !self.missing().is_empty() && !self.may_change() {
             remedies.push(
                 "start the absent voters, or remove those that are gone for good with \
                  `Store::forget` or `chinwag store forget`",
@@ -27,10 +28,5 @@ impl Census<'_> {
             remedies.push("too few replicas are live: start more, or lower `replicas_at_least`");
         }
         remedies
-    }
-
-    /// Returns whether voters are absent, and the others cannot change the roster without them.
-    fn lacks_absent_voters(&self) -> bool {
-        !self.missing().is_empty() && !self.may_change()
     }
 }

@@ -2,7 +2,7 @@
 //! §6.8.6).
 //!
 //! An absent voter raises the quorum without helping to reach it. But `EachQuorum` needs a majority
-//! of each site, so a site's last seat matters.
+//! of each data centre, so a data centre's last voter matters.
 //!
 //! - A replica *departs* in one of two ways, its *intent*. It *leaves* with its node, and may
 //!   restart soon. Or it *retires* for good. Either way it first hands over its documents to other
@@ -17,10 +17,10 @@ use std::time::Duration;
 use chinwag::NodeId;
 use chinwag::protocol::time::{WallTime, nanos};
 
-use super::census::Census;
 use super::changes::Intent;
 use super::is_majority;
-use super::keepers::Record;
+use super::participants::SessionRecord;
+use super::replica_set::ReplicaSet;
 
 /// The roster size at which a voter that leaves stays in the roster, because two voters could not
 /// tolerate another failure.
@@ -30,7 +30,7 @@ const KEEPS_LEAVERS: usize = 3;
 /// another voter depart. A shorter `forget_after` takes precedence.
 const RESTART_MAX: Duration = Duration::from_secs(3_600);
 
-impl Census<'_> {
+impl ReplicaSet<'_> {
     /// Returns a voter that should be removed now: one that is gone, or else one that has been
     /// absent for longer than the roster waits for it.
     pub(super) fn overdue(&self, wall: WallTime) -> Option<NodeId> {
@@ -42,13 +42,13 @@ impl Census<'_> {
         roster.ids().find(|id| self.is_away_for(*id, self.patience_with(*id), wall))
     }
 
-    /// Returns the time for which the voter `id` keeps its seat while it is absent.
+    /// Returns the time for which the voter `id` stays in the roster while it is absent.
     fn patience_with(&self, id: NodeId) -> Duration {
         let is_lost = self.state.ledger.get(id).is_lost;
         // Such a leaver would have removed itself, had it been able to.
         let is_unkept_leaver = self.has_left(id) && !self.keeps_leaver(id);
-        // A new voter has only copies. Its seat matters only as the last one of a data centre.
-        let is_dispensable = self.is_new(id) && !self.is_last_of_site(id);
+        // A new voter has only copies. It matters only as the last voter of a data centre.
+        let is_dispensable = self.is_new(id) && !self.is_last_of_dc(id);
 
         if is_lost || is_unkept_leaver || is_dispensable {
             Duration::ZERO
@@ -57,10 +57,10 @@ impl Census<'_> {
         }
     }
 
-    /// Returns whether the voter `id` has begun no term, and so has never voted.
+    /// Returns whether the voter `id` has begun no session, and so has never voted.
     fn is_new(&self, id: NodeId) -> bool {
-        let Some(keeper) = self.roster().keeper_id(id) else { return false };
-        self.state.keepers().record(keeper) == Record::of_new_replica()
+        let Some(participant) = self.roster().replica_id(id) else { return false };
+        self.state.participants().record(participant) == SessionRecord::of_new_replica()
     }
 
     /// Returns the absent voter that the local one should remove before it departs, because its
@@ -89,8 +89,8 @@ impl Census<'_> {
             Intent::Stay | Intent::HandOver => return false,
             // No roster would let the others reach `Quorum`, so the leavers keep their votes.
             Intent::Leave if !is_majority(others, self.config.counted_min()) => return false,
-            // The local replica keeps its seat.
-            Intent::Leave if size == KEEPS_LEAVERS || self.is_last_of_site(self.state.me) => size,
+            // The local replica stays in the roster.
+            Intent::Leave if size == KEEPS_LEAVERS || self.is_last_of_dc(self.state.me) => size,
             Intent::Leave | Intent::Retire => size.saturating_sub(1),
         };
         !is_majority(others, size_after)
@@ -99,7 +99,7 @@ impl Census<'_> {
     /// Returns whether the local replica should propose its own removal now: it is retiring, or
     /// leaving and not kept, and a majority of the other voters is live.
     pub(super) fn may_remove_itself(&self, intent: Intent) -> bool {
-        self.gives_up_seat(intent) && self.is_majority_without_me(self.voting_peers().count())
+        self.leaves_roster(intent) && self.is_majority_without_me(self.voting_peers().count())
     }
 
     /// Returns whether the voters that have `promised`, and so have working disks, are a majority
@@ -114,9 +114,9 @@ impl Census<'_> {
         is_majority(count, self.roster().size().saturating_sub(1))
     }
 
-    /// Returns whether the local replica has a seat, and should lose it because of `intent`.
-    fn gives_up_seat(&self, intent: Intent) -> bool {
-        if !self.state.is_seated() {
+    /// Returns whether the local replica is in the roster, and should leave it because of `intent`.
+    fn leaves_roster(&self, intent: Intent) -> bool {
+        if !self.state.is_in_roster() {
             return false;
         }
 
@@ -132,7 +132,7 @@ impl Census<'_> {
     pub(crate) fn may_yet_leave(&self, wall: WallTime) -> bool {
         // Half of the present roster is a majority of the next one, which has one voter fewer.
         let majority_remains = 2 * self.present_peers().len() >= self.roster().size();
-        let removes_itself = self.gives_up_seat(Intent::Leave) && majority_remains;
+        let removes_itself = self.leaves_roster(Intent::Leave) && majority_remains;
         let removes_another = self.to_remove_first(Intent::Leave, wall).is_some();
 
         (removes_itself || removes_another) && self.may_change_soon()
@@ -142,7 +142,7 @@ impl Census<'_> {
     /// still joining vote.
     pub(crate) fn may_change_soon(&self) -> bool {
         let mut acceptors = self.present_peers();
-        if self.state.is_seated() {
+        if self.state.is_in_roster() {
             acceptors.insert(self.state.me);
         }
 
@@ -157,18 +157,18 @@ impl Census<'_> {
         if size == KEEPS_LEAVERS {
             return true;
         }
-        if !self.is_last_of_site(id) {
+        if !self.is_last_of_dc(id) {
             return false;
         }
 
-        // The seat keeps the data centre counting, but must not cost the others their majority.
+        // This voter keeps the data centre counting, but must not cost the others their majority.
         // The local replica is one of those others, unless it is the leaver.
         let others = self.present_peers().len() + usize::from(id != self.state.me);
         is_majority(others, size)
     }
 
     /// Returns whether `id` is the only voter of a known data centre.
-    pub(super) fn is_last_of_site(&self, id: NodeId) -> bool {
+    pub(super) fn is_last_of_dc(&self, id: NodeId) -> bool {
         let Some(voter) = self.roster().voters().get(&id) else { return false };
         let Some(data_center) = &voter.data_center else { return false };
         self.roster().voters_in(data_center).count() == 1
@@ -202,13 +202,12 @@ impl Census<'_> {
     /// departing replica's documents. They need its `LocalQuorum` writes, because a roster change
     /// copies only `Quorum` writes. With one data centre those are the same, so none is required.
     pub(crate) fn local_recipients(&self) -> (Vec<NodeId>, usize) {
-        let site: Vec<NodeId> = self.roster().voters_in(self.data_center).collect();
-        if site.len() == self.roster().size() {
+        let local: Vec<NodeId> = self.roster().voters_in(self.data_center).collect();
+        if local.len() == self.roster().size() {
             return (Vec::new(), 0);
         }
 
-        let live_voters = self.voting_peers().map(|peer| peer.id);
-        let live: Vec<NodeId> = live_voters.filter(|id| site.contains(id)).collect();
+        let live: Vec<NodeId> = self.other_voters().filter(|id| local.contains(id)).collect();
 
         // A majority of the others is enough. If fewer are live, all of those must do.
         let majority = self.other_local_voters().count() / 2 + 1;

@@ -1,7 +1,10 @@
-//! [`Census`]: a replica's saved state combined with the list of live replicas (PROTOCOL.md
+//! [`ReplicaSet`]: a replica's saved state combined with the list of live replicas (PROTOCOL.md
 //! §6.8.4).
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! A *peer* is another replica that the membership shows as live. Any other is *absent*, and an
+//! absent voter is *missing*.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,11 +13,11 @@ use chinwag::NodeId;
 use chinwag::extension::Permission;
 use chinwag::protocol::time::WallTime;
 
-use super::badge::Badge;
 use super::founding::Stance;
-use super::keepers::KeeperId;
-use super::ledger::Statement;
-use super::state::State;
+use super::ledger::PeerLedger;
+use super::participants::ReplicaId;
+use super::state::SavedState;
+use super::summary::ReplicaSummary;
 use super::{Roster, Voter};
 use crate::model::config::Config;
 
@@ -22,30 +25,30 @@ use crate::model::config::Config;
 ///
 /// Liveness decides which peers the replica asks, and which roster change it proposes. Only the
 /// roster decides how many answers are enough.
-pub(crate) struct Census<'a> {
-    pub(crate) state: &'a State,
+pub(crate) struct ReplicaSet<'a> {
+    pub(crate) state: &'a SavedState,
     pub(crate) config: &'a Config,
     pub(crate) stance: Stance,
     pub(crate) data_center: &'a str,
     /// The other live replicas, in the order of their ids.
-    pub(crate) peers: Vec<Peer<'a>>,
+    pub(crate) peers: Vec<LivePeer<'a>>,
 }
 
 /// Another live replica.
-pub(crate) struct Peer<'a> {
+pub(crate) struct LivePeer<'a> {
     pub(crate) id: NodeId,
     pub(crate) data_center: &'a str,
     /// Whether the peer's gossiped metadata says that it is joining. This can lag behind `heard`.
     pub(crate) says_joining: bool,
-    pub(crate) heard: Option<&'a Heard>,
+    pub(crate) heard: Option<&'a PeerReport>,
 }
 
 /// The latest status that another replica has reported in the process lifetime named by `epoch`.
 #[derive(Clone, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct PeerReport {
     pub(crate) epoch: u64,
-    pub(crate) badge: Badge,
-    pub(crate) statement: Option<Arc<Statement>>,
+    pub(crate) summary: ReplicaSummary,
+    pub(crate) ledger: Option<Arc<PeerLedger>>,
     /// Whether the local replica was joining when it received this status.
     pub(crate) was_joining: bool,
 }
@@ -81,46 +84,46 @@ impl std::fmt::Display for ReplicaState {
     }
 }
 
-impl Peer<'_> {
-    /// Returns the latest badge that the peer has sent in its present run.
-    pub(super) fn badge(&self) -> Option<&Badge> {
-        Some(&self.heard?.badge)
+impl LivePeer<'_> {
+    /// Returns the latest summary that the peer has sent in its present run.
+    pub(crate) fn summary(&self) -> Option<&ReplicaSummary> {
+        Some(&self.heard?.summary)
     }
 
     /// Returns the peer's node id and storage id, if it has reported the latter.
-    pub(super) fn keeper_id(&self) -> Option<KeeperId> {
-        Some(self.badge()?.keeper(self.id))
+    pub(super) fn replica_id(&self) -> Option<ReplicaId> {
+        Some(self.summary()?.replica_id(self.id))
     }
 
-    /// Returns whether the peer is joining, by its badge, or else by its gossiped metadata.
+    /// Returns whether the peer is joining, by its summary, or else by its gossiped metadata.
     pub(crate) fn is_joining(&self) -> bool {
-        self.badge().map_or(self.says_joining, Badge::is_joining)
+        self.summary().map_or(self.says_joining, ReplicaSummary::is_joining)
     }
 
-    pub(crate) fn statement(&self) -> Option<&Statement> {
-        self.heard?.statement.as_deref()
+    pub(crate) fn ledger(&self) -> Option<&PeerLedger> {
+        self.heard?.ledger.as_deref()
     }
 
     /// Returns whether the peer has reported that it belongs to an existing store: it has finished
     /// joining.
     pub(super) fn has_store(&self) -> bool {
-        self.badge().is_some_and(|badge| !badge.is_joining())
+        self.summary().is_some_and(|summary| !summary.is_joining())
     }
 
     /// Builds the roster entry for this peer. The storage id is 0 if the peer has reported none.
     pub(super) fn voter(&self) -> Voter {
-        let storage = self.badge().map(|badge| badge.storage).unwrap_or_default();
+        let storage = self.summary().map(|summary| summary.storage).unwrap_or_default();
         Voter { storage, data_center: Some(self.data_center.into()) }
     }
 }
 
-impl<'a> Census<'a> {
+impl<'a> ReplicaSet<'a> {
     pub(crate) const fn roster(&self) -> &'a Roster {
         self.state.roster()
     }
 
     /// Returns the other replica `id`, if it is live.
-    pub(crate) fn peer(&self, id: NodeId) -> Option<&Peer<'a>> {
+    pub(crate) fn peer(&self, id: NodeId) -> Option<&LivePeer<'a>> {
         let position = self.peers.binary_search_by_key(&id, |peer| peer.id).ok()?;
         Some(&self.peers[position])
     }
@@ -131,26 +134,41 @@ impl<'a> Census<'a> {
 
     /// Returns whether `peer` is in the roster and not joining, by its last reported status or else
     /// by its metadata.
-    pub(crate) fn votes(&self, peer: &Peer<'_>) -> bool {
-        match peer.badge() {
-            Some(badge) => badge.votes_in(self.roster(), peer.id),
+    pub(crate) fn votes(&self, peer: &LivePeer<'_>) -> bool {
+        match peer.summary() {
+            Some(summary) => summary.votes_in(self.roster(), peer.id),
             None => !peer.says_joining && self.roster().lists(peer.id),
         }
     }
 
-    /// Returns whether `peer` has last reported the local roster and list of keepers.
-    pub(super) fn agrees(&self, peer: &Peer<'_>) -> bool {
-        peer.badge().is_some_and(|badge| self.state.agrees(badge))
+    /// Returns whether `peer` has last reported the local roster and list of participants.
+    pub(crate) fn agrees(&self, peer: &LivePeer<'_>) -> bool {
+        peer.summary().is_some_and(|summary| self.state.agrees(summary))
     }
 
     /// Returns the other live voters that are not joining.
-    pub(crate) fn voting_peers(&self) -> impl Iterator<Item = &Peer<'a>> {
+    pub(crate) fn voting_peers(&self) -> impl Iterator<Item = &LivePeer<'a>> {
         self.peers.iter().filter(|peer| self.votes(peer))
+    }
+
+    /// Returns the ids of [`Self::voting_peers`].
+    pub(crate) fn other_voters(&self) -> impl Iterator<Item = NodeId> {
+        self.voting_peers().map(|peer| peer.id)
+    }
+
+    /// Returns whether the other replica `id` is live, and has sent its ledger in its present run.
+    pub(crate) fn has_ledger_of(&self, id: NodeId) -> bool {
+        self.peer(id).is_some_and(|peer| peer.ledger().is_some())
+    }
+
+    /// Returns whether each live replica has sent its ledger in its present run.
+    pub(crate) fn has_all_ledgers(&self) -> bool {
+        self.peers.iter().all(|peer| peer.ledger().is_some())
     }
 
     /// Returns the live voters that are not joining, with the local replica if it is one.
     pub(crate) fn voting(&self) -> BTreeSet<NodeId> {
-        let mut voting: BTreeSet<NodeId> = self.voting_peers().map(|peer| peer.id).collect();
+        let mut voting: BTreeSet<NodeId> = self.other_voters().collect();
         if self.state.is_voting() {
             voting.insert(self.state.me);
         }
@@ -172,15 +190,15 @@ impl<'a> Census<'a> {
     /// a different storage than the roster records.
     pub(crate) fn is_gone(&self, id: NodeId) -> bool {
         if id == self.state.me {
-            return !self.state.is_seated();
+            return !self.state.is_in_roster();
         }
         let Some(peer) = self.peer(id) else { return self.state.ledger.get(id).is_removed() };
-        let Some(badge) = peer.badge() else { return false };
+        let Some(summary) = peer.summary() else { return false };
 
         // If the rosters differ, the recorded storage may be outdated, so a mismatch proves
         // nothing.
         let roster = self.roster();
-        badge.holds(roster.id()) && !roster.seats(id, badge.storage)
+        summary.holds(roster.id()) && !roster.includes(id, summary.storage)
     }
 
     /// Returns whether `id` has stopped on purpose, and has not come back.
@@ -189,18 +207,13 @@ impl<'a> Census<'a> {
     }
 
     /// Returns the voters that are not live. Without a roster, returns the absent replicas that
-    /// count for the upgrade of an old store (PROTOCOL.md §6.9.2).
+    /// count for the upgrade of a legacy store (PROTOCOL.md §6.9.2).
     pub(crate) fn missing(&self) -> Vec<NodeId> {
-        if self.roster().exists() {
-            return self.roster().ids().filter(|id| !self.is_live(*id)).collect();
+        if !self.roster().exists() {
+            return self.missing_of_legacy_store();
         }
 
-        // An old store does without one replica that has left, but not without more.
-        let mut absent = self.absent_members();
-        if let Some(position) = absent.iter().position(|id| self.has_left(*id)) {
-            absent.remove(position);
-        }
-        absent
+        self.roster().ids().filter(|id| !self.is_live(*id)).collect()
     }
 
     /// Returns the replicas recorded in the ledger that are neither live nor removed.
@@ -247,17 +260,18 @@ impl<'a> Census<'a> {
             return true;
         }
 
-        // A founder can see another one vote before their roster arrives, but it has begun a term.
+        // A founder can see another one vote before their roster arrives, but it has begun a
+        // session.
         self.state.is_new() && self.peers.iter().any(|peer| !peer.is_joining())
     }
 
     /// Returns the state of every other replica that is known.
     pub(crate) fn states(&self) -> BTreeMap<NodeId, ReplicaState> {
         let recorded = self.state.ledger.members.keys().copied();
-        let keepers = self.state.keepers().open().map(|(keeper, _)| keeper.id);
+        let participants = self.state.participants().ids();
         let live = self.peers.iter().map(|peer| peer.id);
 
-        let known = recorded.chain(self.roster().ids()).chain(keepers).chain(live);
+        let known = recorded.chain(self.roster().ids()).chain(participants).chain(live);
         known.filter(|id| *id != self.state.me).map(|id| (id, self.state_of(id))).collect()
     }
 
@@ -286,70 +300,58 @@ impl<'a> Census<'a> {
     }
 
     /// Returns the live replicas that the local one should contact, because either side may not
-    /// know the other's current roster and keepers, or whether the other is joining.
+    /// know the other's current roster and participants, or whether the other is joining.
     pub(crate) fn out_of_touch(&self) -> Vec<NodeId> {
         self.peers.iter().filter(|peer| !self.is_in_touch(peer)).map(|peer| peer.id).collect()
     }
 
     /// Returns whether a greeting would tell neither `peer` nor the local replica anything new.
-    fn is_in_touch(&self, peer: &Peer<'_>) -> bool {
+    fn is_in_touch(&self, peer: &LivePeer<'_>) -> bool {
         let Some(heard) = peer.heard else { return false };
 
-        // If gossip contradicts the peer's badge, the peer has changed its phase in between.
-        let is_report_current = heard.badge.is_joining() == peer.says_joining;
+        // If gossip contradicts the peer's summary, the peer has changed its phase in between.
+        let is_report_current = heard.summary.is_joining() == peer.says_joining;
         let knows_local_phase = heard.was_joining == self.state.join.is_joining;
-        heard.statement.is_some()
-            && self.state.agrees(&heard.badge)
+        heard.ledger.is_some()
+            && self.state.agrees(&heard.summary)
             && is_report_current
             && knows_local_phase
             && !self.awaits_permit_of(peer)
     }
 
-    /// Returns a copy of the state, updated from the ledger (`statement`) that `peer` has sent:
-    /// which absent replicas exist, have left or are removed, and the peer's own purge generation.
-    pub(crate) fn informed(&self, peer: NodeId, statement: &Statement) -> State {
+    /// Returns a copy of the state, updated from the ledger that `peer` has sent: which absent
+    /// replicas exist, have left or are removed, and the peer's own purge generation.
+    pub(crate) fn informed(&self, peer: NodeId, ledger: &PeerLedger) -> SavedState {
         let mut state = self.state.clone();
         let Some(peer) = self.peer(peer) else { return state };
 
         if self.votes(peer) {
             // The peer's next missed purge must get a generation above the one that it has cleaned
             // up after.
-            state.note_generation(peer.id, statement.cleansed);
+            state.note_generation(peer.id, ledger.generation);
         }
 
-        if peer.badge().is_some_and(|badge| badge.is_intact) {
+        if peer.summary().is_some_and(|summary| summary.is_intact) {
             // After a merge, replicas can return that have missed the purges of the peer's store.
-            // The lists need not be equal, because a higher floor costs a keeper nothing.
-            state.raise_floor(statement.floor);
+            // The lists need not be equal, because a higher watermark costs a participant nothing.
+            state.raise_watermark(ledger.watermark);
         }
 
-        self.learn_of_absent_replicas(&mut state, peer, statement);
-        state
-    }
-
-    /// Copies into `state` the reports of `peer` about the replicas that are not live here.
-    fn learn_of_absent_replicas(&self, state: &mut State, peer: &Peer<'_>, statement: &Statement) {
-        // Only the ledgers tell which replicas an upgrading store has. Later the roster does.
-        let is_upgrading = !self.roster().exists() && peer.has_store();
         // A peer that does not vote may have been away, so its news of leaves may be outdated.
-        let trusts_leaves = is_upgrading || self.votes(peer);
-
-        for &id in statement.members.keys().filter(|id| !self.is_live(**id)) {
-            if is_upgrading && statement.removed.contains(&id) {
-                state.ledger.remove(id);
-            } else if is_upgrading {
-                state.ledger.entry(id);
+        if self.votes(peer) {
+            for id in ledger.left.iter().filter(|id| !self.is_live(**id)) {
+                state.ledger.note_left(*id);
             }
-            if trusts_leaves && statement.left.contains(&id) {
-                state.ledger.note_left(id);
-            }
+        } else if !self.roster().exists() && peer.has_store() {
+            self.copy_legacy_members(&mut state, ledger);
         }
+        state
     }
 
     /// Returns a copy of the state with up-to-date records of the live, absent and removed
     /// replicas. The local replica becomes joining if it has missed a purge. `leavers` are the
     /// members that have left.
-    pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[NodeId]) -> State {
+    pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[NodeId]) -> SavedState {
         let mut state = self.state.clone();
 
         for peer in self.peers.iter().filter(|peer| self.should_record(peer)) {
@@ -360,18 +362,15 @@ impl<'a> Census<'a> {
             state.ledger.note_left(*id);
         }
 
-        // Without a roster, no leaver can have removed itself, so each counts as an old one.
         if !self.roster().exists() {
-            for id in self.absent_members().into_iter().filter(|id| self.has_left(*id)) {
-                state.note_away(id, wall).is_old_leaver = true;
-            }
+            self.note_legacy_leavers(&mut state, wall);
             return state;
         }
 
         for id in self.missing() {
             state.note_away(id, wall);
         }
-        self.review_keepers(&mut state, wall);
+        self.review_participants(&mut state, wall);
 
         // The ledger follows the roster.
         for id in self.absent_members() {
@@ -380,18 +379,18 @@ impl<'a> Census<'a> {
             }
         }
 
-        // The data centre has another voter now, so the absent one need not keep its seat.
+        // The data centre has another voter now, so the absent one need not stay in the roster.
         if let Some(id) = self.predecessor() {
             state.ledger.note_lost(id);
         }
-        self.review_own_absence(&mut state);
+        self.review_missed_purges(&mut state);
         state
     }
 
     /// Returns whether the ledger should record `peer` as a running replica. It must have spoken,
     /// and either side must belong to a store. Two new replicas without a roster do not record each
     /// other, so that neither waits for the other later.
-    fn should_record(&self, peer: &Peer<'_>) -> bool {
+    fn should_record(&self, peer: &LivePeer<'_>) -> bool {
         let has_store = self.roster().exists() || !self.state.join.is_joining;
         peer.heard.is_some() && (has_store || peer.has_store())
     }
@@ -399,7 +398,7 @@ impl<'a> Census<'a> {
     /// Returns the absent voter that was the last of the local data centre until this joining
     /// replica was added (PROTOCOL.md §6.8.5).
     fn predecessor(&self) -> Option<NodeId> {
-        if !self.state.join.is_joining || !self.state.is_seated() {
+        if !self.state.join.is_joining || !self.state.is_in_roster() {
             return None;
         }
 

@@ -1,4 +1,4 @@
-//! [`Badge`]: the sender's phase, storage id and roster id, sent in a message header
+//! [`ReplicaSummary`]: the sender's phase, storage id and roster id, sent in a message header
 //! (PROTOCOL.md §6.8.2).
 //!
 //! The [glossary](crate::glossary) defines the terms.
@@ -7,24 +7,24 @@ use chinwag::NodeId;
 use chinwag::client::Headers;
 use chinwag::extension::Permission;
 
-use super::claims::Invalid;
 use super::founding::Stance;
-use super::keepers::KeeperId;
-use super::{Origin, Roster, RosterId, StorageId};
+use super::participants::ReplicaId;
+use super::raw::Invalid;
+use super::{Lineage, Roster, RosterId, StorageId};
 use crate::model::limits::GENERATION_MAX;
 
-/// The name of the message header that carries the sender's badge.
+/// The name of the message header that carries the sender's summary.
 pub(crate) const HEADER: &str = "roster";
 
 /// The offset of the flags. One byte for the phase and four little-endian `u64`s come first.
 const FLAGS_AT: usize = 1 + 4 * size_of::<u64>();
-/// The length of the badge header. Two more `u64`s follow the byte of flags.
+/// The length of the summary header. Two more `u64`s follow the byte of flags.
 const LEN: usize = FLAGS_AT + 1 + 2 * size_of::<u64>();
 
-/// The flag for [`Badge::is_intact`].
+/// The flag for [`ReplicaSummary::is_intact`].
 const INTACT: u8 = 1;
-/// The flags for [`Badge::stance`]. Release 0.2.0 knows only the first, so it never waits for a
-/// replica that awaits a permit, and counts as one on files.
+/// The flags for [`ReplicaSummary::stance`]. Release 0.2.0 knows only the first, so it never waits
+/// for a replica that awaits a permit, and counts as one on files.
 const MAY_FOUND: u8 = 2;
 const AWAITS_PERMIT: u8 = 4;
 const IN_MEMORY: u8 = 8;
@@ -39,31 +39,24 @@ pub(crate) enum Phase {
     Ready,
 }
 
-/// Whether a replica has caught up since its start, and so is ready.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum CatchUp {
-    Pending,
-    Done,
-}
-
 /// The summary of a replica's state that its messages carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Badge {
+pub(crate) struct ReplicaSummary {
     pub(crate) phase: Phase,
     pub(crate) storage: StorageId,
     /// The roster that the sender has saved.
     pub(crate) roster: RosterId,
-    /// The digest of the sender's list of keepers.
-    pub(crate) keepers: u64,
-    /// The number of the sender's latest term in that list.
-    pub(crate) term: u64,
-    /// Whether the sender is, by that list, a keeper that no purge has passed by.
+    /// The digest of the sender's list of participants.
+    pub(crate) participants: u64,
+    /// The number of the sender's latest session in that list.
+    pub(crate) session: u64,
+    /// Whether the sender is, by that list, a participant that no purge has passed by.
     pub(crate) is_intact: bool,
     pub(crate) stance: Stance,
 }
 
-impl Badge {
-    /// Parses the sender's badge from a message's headers.
+impl ReplicaSummary {
+    /// Parses the sender's summary from a message's headers.
     pub(crate) fn of(headers: &Headers) -> Result<Self, Invalid> {
         headers.get(HEADER).and_then(Self::parse).ok_or(Invalid("the header `roster`"))
     }
@@ -79,11 +72,11 @@ impl Badge {
             _ => return None,
         };
 
-        let [storage, number, origin, digest] =
+        let [storage, number, lineage, digest] =
             rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
         let (flags, rest) = header.get(FLAGS_AT..)?.split_first()?;
-        let [keepers, term] = rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
-        if term > GENERATION_MAX {
+        let [participants, session] = rest.as_chunks().0.first_chunk()?.map(u64::from_le_bytes);
+        if session > GENERATION_MAX {
             return None;
         }
 
@@ -96,15 +89,15 @@ impl Badge {
         Some(Self {
             phase,
             storage: StorageId(storage),
-            roster: RosterId { number, origin: Origin(origin), digest },
-            keepers,
-            term,
+            roster: RosterId { number, lineage: Lineage(lineage), digest },
+            participants,
+            session,
             is_intact: flags & INTACT != 0,
             stance: Stance { permission, is_in_memory: flags & IN_MEMORY != 0 },
         })
     }
 
-    /// Encodes the badge as the value of the header `roster`.
+    /// Encodes the summary as the value of the header `roster`.
     pub(crate) fn to_header(self) -> [u8; LEN] {
         let mut header = [0; LEN];
         header[0] = match self.phase {
@@ -113,7 +106,7 @@ impl Badge {
             Phase::Ready => b'r',
         };
 
-        let ids = [self.storage.0, self.roster.number, self.roster.origin.0, self.roster.digest];
+        let ids = [self.storage.0, self.roster.number, self.roster.lineage.0, self.roster.digest];
         header[1..FLAGS_AT].copy_from_slice(ids.map(u64::to_le_bytes).as_flattened());
 
         let permission = match self.stance.permission {
@@ -124,14 +117,14 @@ impl Badge {
         let in_memory = u8::from(self.stance.is_in_memory) * IN_MEMORY;
         header[FLAGS_AT] = u8::from(self.is_intact) * INTACT + permission + in_memory;
 
-        let keeping = [self.keepers, self.term];
-        header[FLAGS_AT + 1..].copy_from_slice(keeping.map(u64::to_le_bytes).as_flattened());
+        let registry = [self.participants, self.session];
+        header[FLAGS_AT + 1..].copy_from_slice(registry.map(u64::to_le_bytes).as_flattened());
         header
     }
 
-    /// Returns the keeper id of the sender `id`.
-    pub(crate) const fn keeper(&self, id: NodeId) -> KeeperId {
-        KeeperId { id, storage: self.storage }
+    /// Returns the replica id of the sender `id`.
+    pub(crate) const fn replica_id(&self, id: NodeId) -> ReplicaId {
+        ReplicaId { id, storage: self.storage }
     }
 
     pub(crate) const fn is_joining(&self) -> bool {
@@ -146,7 +139,7 @@ impl Badge {
     /// Returns whether `roster` lists the sender `id` with its current storage, and the sender is
     /// not joining.
     pub(crate) fn votes_in(&self, roster: &Roster, id: NodeId) -> bool {
-        roster.seats(id, self.storage) && !self.is_joining()
+        roster.includes(id, self.storage) && !self.is_joining()
     }
 
     /// Returns whether the answer of the sender `id` counts for a quorum: the sender holds

@@ -8,18 +8,18 @@ use chinwag::extension::Permission;
 use chinwag::protocol::time::{WallTime, nanos};
 use chinwag::{Consistency, Timestamp, View};
 
-use super::badge::{Badge, CatchUp, Phase};
-use super::census::{Census, Heard, Peer};
 use super::changes::Intent;
 use super::founding::Stance;
 use super::join::JoinMark;
-use super::ledger::{Absence, Statement};
-use super::state::{Agreement, State};
+use super::ledger::{MissedPurges, PeerLedger};
+use super::replica_set::{LivePeer, PeerReport, ReplicaSet};
+use super::state::{Agreement, SavedState};
+use super::summary::{Phase, ReplicaSummary};
 use super::*;
 use crate::model::config::Config;
 
-const ORIGIN: Origin = Origin::drawn(6);
-const DRAWN: Origin = Origin::drawn(98);
+const LINEAGE: Lineage = Lineage::drawn(6);
+const DRAWN: Lineage = Lineage::drawn(98);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 fn id(number: u64) -> NodeId {
@@ -27,16 +27,20 @@ fn id(number: u64) -> NodeId {
 }
 
 /// Replicas from 10 on are in a second data centre, and from 20 on in a third.
-fn site(number: u64) -> &'static str {
+fn dc(number: u64) -> &'static str {
     ["near", "far", "farther"][usize::from(number >= 10) + usize::from(number >= 20)]
 }
 
 fn voter(number: u64) -> Voter {
-    Voter { storage: StorageId(100 + number), data_center: Some(site(number).into()) }
+    Voter { storage: StorageId(100 + number), data_center: Some(dc(number).into()) }
 }
 
-fn roster(number: u64, origin: Origin, voters: &[u64]) -> Roster {
-    Roster::new(number, origin, voters.iter().map(|number| (id(*number), voter(*number))).collect())
+fn roster(number: u64, lineage: Lineage, voters: &[u64]) -> Roster {
+    Roster::new(
+        number,
+        lineage,
+        voters.iter().map(|number| (id(*number), voter(*number))).collect(),
+    )
 }
 
 fn ids(numbers: &[u64]) -> BTreeSet<NodeId> {
@@ -44,16 +48,16 @@ fn ids(numbers: &[u64]) -> BTreeSet<NodeId> {
 }
 
 /// Returns replica 1 with an empty storage.
-fn empty() -> State {
+fn empty() -> SavedState {
     let join = JoinMark { is_joining: true, ..JoinMark::default() };
-    State::open(id(1), (Default::default(), None, join), None, voter(1).storage)
+    SavedState::open(id(1), (Default::default(), None, join), None, voter(1).storage)
 }
 
 /// Returns replica 1 once it has adopted a roster of these voters.
-fn holding(voters: &[u64]) -> State {
+fn holding(voters: &[u64]) -> SavedState {
     let mut state = empty();
-    state.begin_first_term(WallTime::from_nanos(0));
-    state.handle_roster(&roster(7, ORIGIN, voters));
+    state.begin_first_session(WallTime::from_nanos(0));
+    state.handle_roster(&roster(7, LINEAGE, voters));
     state
 }
 
@@ -67,14 +71,19 @@ enum Other {
     /// It left a store that had no roster.
     LeftOld(u64),
     Forgotten(u64),
-    /// It was away for `forget_after` in an old store.
+    /// It was away for `forget_after` in a legacy store.
     Lost(u64),
 }
 
 use Other::{Emptied, Forgotten, Joins, Left, LeftOld, Lost, Votes};
 
-/// Calls `ask` with the census of `state`, whose peers are `others`. Absences begin at time 0.
-fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Census<'_>) -> T) -> T {
+/// Calls `ask` with the replica set of `state`, whose peers are `others`. Absences begin at time 0.
+fn with<T>(
+    state: &SavedState,
+    others: &[Other],
+    least: usize,
+    ask: impl FnOnce(&ReplicaSet<'_>) -> T,
+) -> T {
     let mut state = state.clone();
     let mut live = Vec::new();
     let mut leavers = Vec::new();
@@ -86,7 +95,7 @@ fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Cens
             Left(number) => leavers.push(id(number)),
             LeftOld(number) => {
                 leavers.push(id(number));
-                state.note_away(id(number), WallTime::from_nanos(0)).is_old_leaver = true;
+                state.note_away(id(number), WallTime::from_nanos(0)).is_legacy_leaver = true;
             }
             Lost(number) => state.ledger.note_lost(id(number)),
             Forgotten(number) => state.ledger.remove(id(number)),
@@ -94,37 +103,38 @@ fn with<T>(state: &State, others: &[Other], least: usize, ask: impl FnOnce(&Cens
     }
 
     let config = Config { replicas_min: Some(least), ..Config::default() };
-    let review = |census: &Census<'_>| census.reviewed(WallTime::from_nanos(0), &leavers);
+    let review = |replicas: &ReplicaSet<'_>| replicas.reviewed(WallTime::from_nanos(0), &leavers);
     let state = among(&state, &config, &live, review);
     among(&state, &config, &live, ask)
 }
 
-/// Calls `ask` with the census of `state`. The peers `live` hold its roster and its keepers.
+/// Calls `ask` with the replica set of `state`. The peers `live` hold its roster and its
+/// participants.
 fn among<T>(
-    state: &State,
+    state: &SavedState,
     config: &Config,
     live: &[(u64, Phase, StorageId)],
-    ask: impl FnOnce(&Census<'_>) -> T,
+    ask: impl FnOnce(&ReplicaSet<'_>) -> T,
 ) -> T {
-    let own = state.badge(CatchUp::Done, Stance::default());
-    let heard = Vec::from_iter(live.iter().map(|&(_, phase, storage)| Heard {
+    let own = state.summary(Phase::Ready, Stance::default());
+    let heard = Vec::from_iter(live.iter().map(|&(_, phase, storage)| PeerReport {
         epoch: 1,
-        badge: Badge { phase, storage, is_intact: false, ..own },
-        statement: Some(Statement { is_cleansed: true, ..Statement::default() }.into()),
+        summary: ReplicaSummary { phase, storage, is_intact: false, ..own },
+        ledger: Some(PeerLedger { has_latest_generation: true, ..PeerLedger::default() }.into()),
         was_joining: false,
     }));
 
-    let peers = live.iter().zip(&heard).map(|(&(number, ..), heard)| Peer {
+    let peers = live.iter().zip(&heard).map(|(&(number, ..), heard)| LivePeer {
         id: id(number),
-        data_center: site(number),
-        says_joining: heard.badge.is_joining(),
+        data_center: dc(number),
+        says_joining: heard.summary.is_joining(),
         heard: Some(heard),
     });
-    ask(&Census {
+    ask(&ReplicaSet {
         state,
         config,
         stance: Stance::default(),
-        data_center: site(1),
+        data_center: dc(1),
         peers: peers.collect(),
     })
 }
@@ -134,17 +144,21 @@ fn among<T>(
 fn a_replica_outside_a_newer_roster_is_joining() {
     let mut state = holding(&[1, 2, 3]);
     assert!(state.is_voting(), "it is a founder");
-    state.handle_roster(&roster(6, ORIGIN, &[2, 3]));
+    state.handle_roster(&roster(6, LINEAGE, &[2, 3]));
     assert!(state.is_voting(), "that roster is older");
-    state.handle_roster(&roster(8, ORIGIN, &[2, 3]));
+    state.handle_roster(&roster(8, LINEAGE, &[2, 3]));
     assert!(state.join.is_joining && !state.agreement.keeps_all);
-    state.handle_roster(&roster(9, ORIGIN, &[1, 2, 3]));
-    assert!(state.is_seated() && !state.is_voting(), "it has yet to cleanse itself");
+    state.handle_roster(&roster(9, LINEAGE, &[1, 2, 3]));
+    assert!(state.is_in_roster() && !state.is_voting(), "it has yet to cleanse itself");
     state.handle_roster(&roster(10, DRAWN, &[2, 3]));
     assert!(state.agreement.keeps_all, "another store may never have had its documents");
     state.finish_joining();
-    let reopened =
-        State::open(id(1), (state.ledger, Some(state.agreement), state.join), None, StorageId(5));
+    let reopened = SavedState::open(
+        id(1),
+        (state.ledger, Some(state.agreement), state.join),
+        None,
+        StorageId(5),
+    );
     assert!(reopened.join.is_joining && reopened.agreement.storage == voter(1).storage);
 }
 
@@ -153,11 +167,11 @@ fn a_replica_outside_a_newer_roster_is_joining() {
 fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     let mut state = holding(&[1, 2, 3]);
     let under = state.roster().id();
-    let next = roster(8, ORIGIN, &[1, 2]);
+    let next = roster(8, LINEAGE, &[1, 2]);
     assert!(state.handle_prepare(under, 5));
     assert!(!state.handle_prepare(under, 5) && !state.handle_prepare(next.id(), 6));
     assert!(!state.handle_accept(under, 4, next.clone()));
-    assert!(!state.handle_accept(under, 5, roster(9, ORIGIN, &[1])), "it skips a number");
+    assert!(!state.handle_accept(under, 5, roster(9, LINEAGE, &[1])), "it skips a number");
     assert!(state.handle_accept(under, 5, next.clone()) && state.handle_prepare(under, 6));
     assert_eq!(state.agreement.accepted, Some((5, next.clone())));
     state.handle_roster(&next);
@@ -167,7 +181,7 @@ fn a_ballot_is_promised_once_and_binds_until_the_next_roster() {
     assert!(
         !state.handle_prepare(next.id(), 2)
             && !state
-                .handle_confirm(&state.badge(CatchUp::Done, Stance::default()), Timestamp::MAX)
+                .handle_confirm(&state.summary(Phase::Ready, Stance::default()), Timestamp::MAX)
     );
 }
 
@@ -195,7 +209,7 @@ fn levels_count_voters() {
         (&[10, 11], &[Votes(10), Votes(11)], 1, LocalQuorum, &[(1, 0)]),
     ];
     for (voters, others, least, level, expected) in rows {
-        let groups = with(&holding(voters), others, least, |census| census.groups(level));
+        let groups = with(&holding(voters), others, least, |replicas| replicas.groups(level));
         let counts: Vec<_> = groups.iter().map(|group| (group.needed, group.live.len())).collect();
         assert_eq!(counts, expected, "{voters:?} {others:?} {level:?}");
     }
@@ -206,9 +220,9 @@ fn levels_count_voters() {
 #[test]
 fn a_replica_proposes_one_change() {
     use Intent::{HandOver, Leave, Retire, Stay};
-    let remove = |number| Some(Change::Remove(id(number)));
-    let seat = |number, voter| Some(Change::Add(id(number), voter));
-    type Row<'a> = (&'a [u64], &'a [Other], Intent, u32, Option<Change>);
+    let remove = |number| Some(RosterChange::Remove(id(number)));
+    let seat = |number, voter| Some(RosterChange::Add(id(number), voter));
+    type Row<'a> = (&'a [u64], &'a [Other], Intent, u32, Option<RosterChange>);
     let rows: [Row<'_>; 41] = [
         (&[1, 2, 3], &[Votes(2)], Stay, 167, None),
         (&[1, 2, 3], &[Votes(2)], Stay, 168, remove(3)),
@@ -258,12 +272,14 @@ fn a_replica_proposes_one_change() {
     ];
     for (voters, others, intent, hours, expected) in rows {
         let wall = WallTime::from_nanos(nanos(HOUR * hours));
-        let change = with(&holding(voters), others, 1, |census| census.change(intent, wall, true));
+        let change =
+            with(&holding(voters), others, 1, |replicas| replicas.change(intent, wall, true));
         assert_eq!(change, expected, "{voters:?} {others:?} {intent:?} {hours}");
     }
-    let early = |census: &Census<'_>| census.change(Stay, WallTime::from_nanos(0), false);
+    let early = |replicas: &ReplicaSet<'_>| replicas.change(Stay, WallTime::from_nanos(0), false);
     assert_eq!(with(&holding(&[2]), &[Votes(2)], 1, early), None, "it has not copied");
-    let late = |census: &Census<'_>| census.change(Leave, WallTime::from_nanos(nanos(HOUR)), true);
+    let late =
+        |replicas: &ReplicaSet<'_>| replicas.change(Leave, WallTime::from_nanos(nanos(HOUR)), true);
     let change = with(&holding(&[1, 2, 3]), &[Votes(2), Left(3)], 3, late);
     assert_eq!(change, None, "one replica would be no quorum anyway");
 }
@@ -271,24 +287,25 @@ fn a_replica_proposes_one_change() {
 /// PROTOCOL.md §6.8.4.
 #[test]
 fn a_change_by_a_minority_draws_an_origin() {
-    let origin = |voters: &[u64], others: &[Other]| {
-        with(&holding(voters), others, 1, |census| {
-            census.proposal(Change::Remove(id(2)), DRAWN).id().origin
+    let lineage = |voters: &[u64], others: &[Other]| {
+        with(&holding(voters), others, 1, |replicas| {
+            replicas.proposal(RosterChange::Remove(id(2)), DRAWN).id().lineage
         })
     };
-    assert_eq!(origin(&[1, 2], &[Forgotten(2)]), ORIGIN);
-    assert_eq!(origin(&[1, 2, 3], &[Forgotten(2), Forgotten(3)]), DRAWN);
-    with(&holding(&[1, 2, 3, 4]), &[Votes(2), Emptied(3)], 1, |census| {
-        assert!(!census.can_decide(&ids(&[1, 2])) && !census.may_accept(&ids(&[2]), &ids(&[])));
+    assert_eq!(lineage(&[1, 2], &[Forgotten(2)]), LINEAGE);
+    assert_eq!(lineage(&[1, 2, 3], &[Forgotten(2), Forgotten(3)]), DRAWN);
+    with(&holding(&[1, 2, 3, 4]), &[Votes(2), Emptied(3)], 1, |replicas| {
+        assert!(!replicas.can_decide(&ids(&[1, 2])) && !replicas.may_accept(&ids(&[2]), &ids(&[])));
         assert!(
-            census.may_accept(&ids(&[2]), &ids(&[4]))
-                && !census.may_accept(&ids(&[]), &ids(&[2, 4]))
+            replicas.may_accept(&ids(&[2]), &ids(&[4]))
+                && !replicas.may_accept(&ids(&[]), &ids(&[2, 4]))
         );
         assert!(
-            census.objects_to_removal(id(4), id(2)) && !census.objects_to_removal(id(2), id(2))
+            replicas.objects_to_removal(id(4), id(2)) && !replicas.objects_to_removal(id(2), id(2))
         );
         assert!(
-            !census.objects_to_removal(id(2), id(3)) && !census.objects_to_removal(id(2), id(4))
+            !replicas.objects_to_removal(id(2), id(3))
+                && !replicas.objects_to_removal(id(2), id(4))
         );
     });
 }
@@ -296,9 +313,9 @@ fn a_change_by_a_minority_draws_an_origin() {
 /// PROTOCOL.md §6.8.7, §6.9.2.
 #[test]
 fn a_store_is_founded_only_where_none_can_be() {
-    let founded = |state: &State, others: &[Other], least| {
-        let roster = with(state, others, least, |census| census.founding(DRAWN))?;
-        Some((roster.id().number, roster.id().origin, roster.voters().len()))
+    let founded = |state: &SavedState, others: &[Other], least| {
+        let roster = with(state, others, least, |replicas| replicas.founding(DRAWN))?;
+        Some((roster.id().number, roster.id().lineage, roster.voters().len()))
     };
     assert_eq!(founded(&empty(), &[Joins(2), Joins(3)], 3), Some((3, DRAWN, 3)));
     assert_eq!(founded(&empty(), &[Joins(2)], 3), None, "a new store needs the whole count");
@@ -310,12 +327,12 @@ fn a_store_is_founded_only_where_none_can_be() {
     assert_eq!(founded(&holding(&[2, 3]), &[Emptied(2), Forgotten(3)], 1), Some((9, DRAWN, 2)));
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Forgotten(2)], 1), Some((9, DRAWN, 2)));
     assert_eq!(founded(&holding(&[2]), &[Joins(0), Emptied(2)], 1), None, "nobody forgot it");
-    assert_eq!(founded(&empty(), &[Votes(2)], 1), Some((1, Origin::UPGRADED, 1)));
-    let mut upgraded = State::open(id(1), Default::default(), None, StorageId(5));
+    assert_eq!(founded(&empty(), &[Votes(2)], 1), Some((1, Lineage::UPGRADED, 1)));
+    let mut upgraded = SavedState::open(id(1), Default::default(), None, StorageId(5));
     [2, 3].into_iter().for_each(|number| upgraded.ledger.note_running(id(number)));
     assert_eq!(founded(&upgraded, &[Joins(4)], 1), None);
-    assert_eq!(founded(&upgraded, &[Votes(2)], 1), Some((3, Origin::UPGRADED, 3)));
-    assert_eq!(founded(&upgraded, &[Votes(2), Lost(3)], 1), Some((2, Origin::UPGRADED, 2)));
+    assert_eq!(founded(&upgraded, &[Votes(2)], 1), Some((3, Lineage::UPGRADED, 3)));
+    assert_eq!(founded(&upgraded, &[Votes(2), Lost(3)], 1), Some((2, Lineage::UPGRADED, 2)));
     assert_eq!(founded(&upgraded, &[Lost(2), Lost(3)], 1), None, "it may be the minority");
 }
 
@@ -323,45 +340,47 @@ fn a_store_is_founded_only_where_none_can_be() {
 #[test]
 fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
     let mut state = holding(&[1, 2]);
-    let floor = Timestamp::from_raw(9);
-    state.raise_floor(floor);
-    let badge =
-        Badge { storage: voter(2).storage, ..state.badge(CatchUp::Done, Stance::default()) };
-    for (sender, badge, refused) in [
-        (2, badge, None),
-        (2, Badge { phase: Phase::Behind, ..badge }, None),
-        (3, badge, Some(floor)),
-        (2, Badge { phase: Phase::Joining, ..badge }, Some(floor)),
-        (2, Badge { storage: StorageId(1), ..badge }, Some(floor)),
-        (2, Badge { roster: RosterId::default(), ..badge }, Some(floor)),
+    let watermark = Timestamp::from_raw(9);
+    state.raise_watermark(watermark);
+    let summary = ReplicaSummary {
+        storage: voter(2).storage,
+        ..state.summary(Phase::Ready, Stance::default())
+    };
+    for (sender, summary, refused) in [
+        (2, summary, None),
+        (2, ReplicaSummary { phase: Phase::Behind, ..summary }, None),
+        (3, summary, Some(watermark)),
+        (2, ReplicaSummary { phase: Phase::Joining, ..summary }, Some(watermark)),
+        (2, ReplicaSummary { storage: StorageId(1), ..summary }, Some(watermark)),
+        (2, ReplicaSummary { roster: RosterId::default(), ..summary }, Some(watermark)),
     ] {
-        assert_eq!(state.floor_for(id(sender), &badge, 0), refused, "{sender} {badge:?}");
+        assert_eq!(state.watermark_for(id(sender), &summary, 0), refused, "{sender} {summary:?}");
     }
-    let absence = |number| state.ledger.get(id(number)).absence;
+    let missed = |number| state.ledger.get(id(number)).missed;
     assert_eq!(
-        [absence(2), absence(3)],
-        [Absence::default(), Absence { generation: 1, horizon: floor }]
+        [missed(2), missed(3)],
+        [MissedPurges::default(), MissedPurges { generation: 1, horizon: watermark }]
     );
 }
 
 #[test]
 fn a_badge_has_fixed_bytes() {
-    let roster = RosterId { number: 2, origin: Origin(3), digest: 4 };
-    let badge = Badge {
+    let roster = RosterId { number: 2, lineage: Lineage(3), digest: 4 };
+    let summary = ReplicaSummary {
         phase: Phase::Behind,
         storage: StorageId(1),
         roster,
-        keepers: 5,
-        term: 6,
+        participants: 5,
+        session: 6,
         is_intact: true,
         stance: Stance { permission: Permission::Forbidden, is_in_memory: false },
     };
     let bytes = b"b\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0";
-    let header = badge.to_header();
+    let header = summary.to_header();
     assert_eq!(header[..], [&bytes[..], b"\x01\x05\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0"].concat());
-    assert_eq!(Badge::parse(&header), Some(badge));
-    assert_eq!(Badge::parse(&[&header[..], b"more"].concat()), Some(badge));
-    assert!((0..header.len()).all(|len| Badge::parse(&header[..len]).is_none()));
+    assert_eq!(ReplicaSummary::parse(&header), Some(summary));
+    assert_eq!(ReplicaSummary::parse(&[&header[..], b"more"].concat()), Some(summary));
+    assert!((0..header.len()).all(|len| ReplicaSummary::parse(&header[..len]).is_none()));
 
     let stances = [
         (Permission::Allowed, false, 0b0011),
@@ -369,17 +388,17 @@ fn a_badge_has_fixed_bytes() {
         (Permission::Awaited, true, 0b1101),
     ];
     for (permission, is_in_memory, flags) in stances {
-        let badge = Badge { stance: Stance { permission, is_in_memory }, ..badge };
-        assert_eq!(badge.to_header()[bytes.len()], flags);
-        assert_eq!(Badge::parse(&badge.to_header()), Some(badge));
+        let summary = ReplicaSummary { stance: Stance { permission, is_in_memory }, ..summary };
+        assert_eq!(summary.to_header()[bytes.len()], flags);
+        assert_eq!(ReplicaSummary::parse(&summary.to_header()), Some(summary));
     }
 }
 
 #[test]
 fn the_mark_is_read_as_it_was_written() {
     let mut state = holding(&[1, 2, 10]);
-    assert!(state.handle_accept(state.roster().id(), 3, roster(8, ORIGIN, &[1, 2])));
-    state.note_away(id(10), WallTime::from_nanos(77)).is_old_leaver = true;
+    assert!(state.handle_accept(state.roster().id(), 3, roster(8, LINEAGE, &[1, 2])));
+    state.note_away(id(10), WallTime::from_nanos(77)).is_legacy_leaver = true;
     let mark = state.agreement.to_mark();
     assert_eq!(Agreement::from_mark(mark.clone()).as_ref(), Some(&state.agreement));
     // Files and peers of this release depend on both hashes.
@@ -395,20 +414,20 @@ fn the_mark_is_read_as_it_was_written() {
 /// PROTOCOL.md §6.6.2.
 #[test]
 fn a_roster_beyond_the_limits_is_refused() {
-    let fair = || roster(1, ORIGIN, &[1]).to_claim();
+    let fair = || roster(1, LINEAGE, &[1]).to_raw();
     let many = (0..=ROSTER_MAX as u64).map(|id| (id, 1, None)).collect();
-    for (field, claim) in [
-        ("the number of the roster", RosterClaim { number: u64::MAX.into(), ..fair() }),
-        ("the number of voters", RosterClaim { number: 0.into(), ..fair() }),
-        ("the number of voters", RosterClaim { voters: Vec::new(), ..fair() }),
-        ("the number of voters", RosterClaim { voters: many, ..fair() }),
+    for (field, raw) in [
+        ("the number of the roster", RawRoster { number: u64::MAX.into(), ..fair() }),
+        ("the number of voters", RawRoster { number: 0.into(), ..fair() }),
+        ("the number of voters", RawRoster { voters: Vec::new(), ..fair() }),
+        ("the number of voters", RawRoster { voters: many, ..fair() }),
         (
             "the name of a data centre",
-            RosterClaim { voters: vec![(1, 1, Some("n".repeat(513)))], ..fair() },
+            RawRoster { voters: vec![(1, 1, Some("n".repeat(513)))], ..fair() },
         ),
     ] {
-        let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&claim).expect("in memory").to_vec();
-        let view = View::<RosterClaim>::new(bytes.into()).expect("whole");
+        let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(&raw).expect("in memory").to_vec();
+        let view = View::<RawRoster>::new(bytes.into()).expect("whole");
         assert_eq!(view.check(), Err(Invalid(field)));
     }
 }

@@ -13,8 +13,8 @@
 
 mod error;
 mod file;
+mod handle;
 mod layout;
-mod lease;
 mod pacing;
 mod reads;
 mod recent;
@@ -41,7 +41,7 @@ use crate::storage::Storage;
 
 pub use error::RedbError;
 use file::StoreFile;
-use lease::Lease;
+use handle::FileHandle;
 use pacing::Pacing;
 use recent::Database;
 use writer::{Job, Write};
@@ -92,9 +92,9 @@ pub struct RedbStorage {
     disk: Option<chinwag_sim::disk::Disk>,
     /// One permit for each of the `READS_MAX` reads.
     reads: Arc<Semaphore>,
-    lease: Option<Lease>,
-    /// A channel that closes when the last `Lease` is dropped, and so the file is closed. `drop`
-    /// waits on it.
+    handle: Option<FileHandle>,
+    /// A channel that closes when the last `FileHandle` is dropped, and so the file is closed.
+    /// `drop` waits on it.
     closed: Receiver<!>,
     path: PathBuf,
 }
@@ -136,8 +136,8 @@ impl RedbStorage {
     /// Returns the storage of a database that has just opened, and starts its writer thread.
     fn start(database: Database, path: PathBuf, pacing: Pacing) -> Result<Self, RedbError> {
         let mut storage = Self::without_threads(database, path, pacing)?;
-        if let Some(lease) = storage.lease.clone() {
-            let jobs = writer::start(lease, JOBS_MAX)?;
+        if let Some(handle) = storage.handle.clone() {
+            let jobs = writer::start(handle, JOBS_MAX)?;
             storage.jobs = Some(jobs);
         }
         Ok(storage)
@@ -158,13 +158,13 @@ impl RedbStorage {
         }
 
         let (open, closed) = async_channel::bounded(1);
-        let lease = Lease::new(file, open);
+        let handle = FileHandle::new(file, open);
         Ok(Self {
             jobs: None,
             #[cfg(feature = "sim")]
             disk: None,
             reads: Arc::new(Semaphore::new(READS_MAX)),
-            lease: Some(lease),
+            handle: Some(handle),
             closed,
             path,
         })
@@ -186,8 +186,8 @@ impl RedbStorage {
     }
 
     async fn write_without_thread(&self, job: Job) {
-        let lease = self.lease.as_ref().expect("taken by `drop` alone");
-        let perform = || writer::perform(lease, vec![job]);
+        let handle = self.handle.as_ref().expect("taken by `drop` alone");
+        let perform = || writer::perform(handle, vec![job]);
         #[cfg(feature = "sim")]
         if let Some(disk) = &self.disk {
             return disk.unblock(perform).await;
@@ -200,14 +200,14 @@ impl RedbStorage {
         read: impl FnOnce(&Database) -> Result<T, redb::Error> + Send + 'static,
     ) -> Result<T, RedbError> {
         let permit = unconstrained(self.reads.clone().acquire_owned()).await;
-        let lease = self.lease.clone().expect("taken by `drop` alone");
+        let handle = self.handle.clone().expect("taken by `drop` alone");
 
         let read = move || {
             let _permit = permit;
-            // The read transaction must end before the lease is dropped, because dropping the last
-            // lease signals that the file is closed.
-            let read = lease.read(read);
-            drop(lease);
+            // The read transaction must end before the handle is dropped, because dropping the last
+            // handle signals that the file is closed.
+            let read = handle.read(read);
+            drop(handle);
             read
         };
 
@@ -258,7 +258,7 @@ impl Storage for RedbStorage {
     }
 
     async fn load_mark(&self, name: &str) -> Result<Option<Bytes>, RedbError> {
-        self.lease.as_ref().expect("taken by `drop` alone").check()?;
+        self.handle.as_ref().expect("taken by `drop` alone").check()?;
         self.load_mark_boxed(name).await
     }
 
@@ -315,8 +315,8 @@ impl RedbStorage {
 impl Drop for RedbStorage {
     fn drop(&mut self) {
         self.jobs = None;
-        self.lease = None;
-        // Nothing is ever sent, so this blocks until the last `Lease` is dropped.
+        self.handle = None;
+        // Nothing is ever sent, so this blocks until the last `FileHandle` is dropped.
         let closed: Result<!, _> = self.closed.recv_blocking();
         debug_assert!(closed.is_err());
     }

@@ -9,7 +9,7 @@ use super::shared::Shared;
 use crate::replica::Failure;
 use crate::replica::wire::{Motion, Vote};
 use crate::roster::RosterId;
-use crate::roster::state::State;
+use crate::roster::state::SavedState;
 
 /// Votes on a Paxos request from `proposer`, whose current roster is `under`. A promise or
 /// acceptance is saved before the vote is returned.
@@ -20,7 +20,7 @@ pub(crate) async fn vote(
     motion: Motion,
 ) -> Result<Vote, Failure> {
     let replica = &shared.replica;
-    let vote = |is_granted, state: &State| {
+    let vote = |is_granted, state: &SavedState| {
         let agreement = &state.agreement;
         Vote { is_granted, promised: agreement.promised, accepted: agreement.accepted.clone() }
     };
@@ -28,18 +28,18 @@ pub(crate) async fn vote(
     // This starts the exchanges that the replica needs before it may accept.
     let note_request = || {
         let arrived = shared.readiness.evidence().note_request(under, proposer, request);
-        replica.standing.stir();
+        replica.standing.notify_change();
         arrived
     };
 
     match motion {
         // The proposer is about to found a roster with this replica (PROTOCOL.md §6.10.1).
         Motion::Prepare { removes: None, .. } if replica.standing.state().is_new() => {
-            replica.become_keeper().await.map(|()| Vote::default())
+            replica.become_participant().await.map(|()| Vote::default())
         }
         Motion::Prepare { ballot, removes } => {
-            let objects = replica.standing.census(|census| {
-                removes.is_some_and(|id| census.objects_to_removal(proposer, id))
+            let objects = replica.standing.replicas(|replicas| {
+                removes.is_some_and(|id| replicas.objects_to_removal(proposer, id))
             })?;
             if objects {
                 return Ok(Vote::default());
@@ -69,12 +69,12 @@ async fn catch_up(
     gone: &BTreeSet<NodeId>,
 ) -> Result<bool, Failure> {
     let until = shared.replica.node()?.now().mono + shared.config.timeout;
-    let outcome = shared.wait_for(until, |census| {
+    let outcome = shared.wait_for(until, |replicas| {
         let compared = shared.readiness.evidence().compared(under, asked);
-        if !census.state.votes_under(under) {
+        if !replicas.state.votes_under(under) {
             return Some(false);
         }
-        if census.may_accept(&compared, gone) { Some(true) } else { None }
+        if replicas.may_accept(&compared, gone) { Some(true) } else { None }
     });
     Ok(outcome.await?.unwrap_or(false))
 }

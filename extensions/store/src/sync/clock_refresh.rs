@@ -21,12 +21,12 @@ pub(crate) struct ClockRefresh {
     /// The number of refreshes that have ended.
     ended: AtomicU64,
     /// The lock held during a refresh. All writes that wait for it share that refresh.
-    turn: tokio::sync::Mutex<()>,
+    round_lock: tokio::sync::Mutex<()>,
 }
 
 impl ClockRefresh {
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
-        Self { replica, ended: AtomicU64::new(0), turn: tokio::sync::Mutex::default() }
+        Self { replica, ended: AtomicU64::new(0), round_lock: tokio::sync::Mutex::default() }
     }
 
     /// Refreshes the readings that contradict the local clock, for at most `timeout`. Fails with
@@ -47,7 +47,7 @@ impl ClockRefresh {
 
     /// Runs a refresh, unless another one has ended since `ended_before` was read.
     async fn share_or_run(&self, ended_before: u64) -> Result<(), Failure> {
-        let _turn = self.turn.lock().await;
+        let _round = self.round_lock.lock().await;
         if self.ended.load(Ordering::Acquire) != ended_before {
             return Ok(());
         }

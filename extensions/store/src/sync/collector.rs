@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chinwag::protocol::time::{Instant, WallTime, nanos};
+use chinwag::protocol::time::Instant;
 use chinwag::{Code, NodeId, Status, Timestamp};
 use futures_lite::future::yield_now;
 use futures_util::future::join_all;
@@ -15,38 +15,38 @@ use crate::model::document::Version;
 use crate::model::key::Key;
 use crate::replica::wire::{AskReceipts, Named, ReceiptsReply};
 use crate::replica::{Failure, Replica};
-use crate::roster::badge::Badge;
-use crate::roster::census::{Census, Peer};
-use crate::roster::keepers::KeeperId;
+use crate::roster::participants::ReplicaId;
+use crate::roster::raw::earlier;
 use crate::roster::receipts::TombstoneId;
+use crate::roster::replica_set::ReplicaSet;
+use crate::roster::summary::ReplicaSummary;
 
 /// How often in each `forget_after` a voter is asked. The first time comes when a purge is overdue
 /// by one such period, so that restarts and short outages cause no traffic.
 const ROUNDS: u32 = 16;
 
-/// A keeper, and a live voter that is this keeper or may have its receipts.
-type Source = (KeeperId, NodeId);
+/// A participant, and a live voter that is this participant or may have its receipts.
+type ReceiptSource = (ReplicaId, NodeId);
 
 /// Asks each source as soon as it appears, and then periodically, until the store is closed.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     let replica = &*shared.replica;
     let period = (shared.config.absence_max() / ROUNDS).max(UPKEEP_EVERY);
-    let mut not_before = BTreeMap::<Source, Instant>::new();
+    let mut not_before = BTreeMap::<ReceiptSource, Instant>::new();
     loop {
-        let stirred = replica.standing.stirred();
+        let changed = replica.standing.changed();
         let now = replica.node()?.now().mono;
         let state = replica.standing.state();
         let overdue = replica.purge_overdue();
 
         // Receipts are needed only while a purge is overdue, and only from open records.
-        replica
-            .standing
-            .receipts()
-            .retain(|keeper, _| !overdue.is_zero() && state.keepers().record(*keeper).is_open());
+        replica.standing.receipts().retain(|participant, _| {
+            !overdue.is_zero() && state.participants().record(*participant).is_open()
+        });
 
         not_before.retain(|_, time| now < *time);
         let mut due = if overdue >= period && state.is_voting() {
-            replica.standing.census(sources)?
+            replica.standing.replicas(sources)?
         } else {
             Vec::new()
         };
@@ -62,38 +62,33 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
             not_before.insert(*source, now + pause);
         }
 
-        shared.pause(stirred, now + UPKEEP_EVERY).await?;
+        shared.pause(changed, now + UPKEEP_EVERY).await?;
     }
 }
 
-/// Pairs each live voter with itself, and with each absent keeper.
-fn sources(census: &Census<'_>) -> Vec<Source> {
-    let agrees =
-        |peer: &&Peer<'_>| peer.heard.is_some_and(|heard| census.state.agrees(&heard.badge));
-
+/// Pairs each live voter with itself, and with each absent participant.
+fn sources(replicas: &ReplicaSet<'_>) -> Vec<ReceiptSource> {
     let mut sources = Vec::new();
-    for (keeper, _) in census.state.keepers().open() {
-        for voter in census.voting_peers().filter(agrees) {
-            if keeper.id == voter.id || !census.is_live(keeper.id) {
-                sources.push((keeper, voter.id));
+    for (participant, _) in replicas.state.participants().open() {
+        for voter in replicas.voting_peers().filter(|peer| replicas.agrees(peer)) {
+            if participant.id == voter.id || !replicas.is_live(participant.id) {
+                sources.push((participant, voter.id));
             }
         }
     }
     sources
 }
 
-/// Asks `voter` for the receipts of `keeper` that the local replica lacks.
-async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Status> {
+/// Asks `voter` for the receipts of `participant` that the local replica lacks.
+async fn collect(replica: &Replica, (participant, voter): ReceiptSource) -> Result<(), Status> {
     let client = replica.node()?.client::<StoreService>(voter).timeout(replica.config.timeout);
 
-    // Until then, the keeper may still meet the writer of an older document.
-    let now = replica.node()?.now().wall;
-    let age = nanos(replica.config.purge_after);
-    let last = Timestamp::at(WallTime::from_nanos(now.as_nanos().saturating_sub(age)));
+    // Until then, the participant may still meet the writer of an older document.
+    let last = earlier(replica.node()?.now().wall, replica.config.purge_after);
 
     for keyspace in replica.documents.keyspaces() {
         for mut batch in replica.documents.tombstones(&keyspace, last) {
-            if let Some(held) = replica.standing.receipts().get(&keeper) {
+            if let Some(held) = replica.standing.receipts().get(&participant) {
                 batch.retain(|tombstone| !held.contains(&keyspace, tombstone));
             }
             if batch.is_empty() {
@@ -101,8 +96,8 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
                 continue;
             }
 
-            let id = keeper.id.get();
-            let storage = keeper.storage.0;
+            let id = participant.id.get();
+            let storage = participant.storage.0;
             let tombstones = Named::all_of(&batch);
             let question = AskReceipts { id, storage, keyspace: keyspace.clone(), tombstones };
             let reply = client.request::<AskReceipts>(&question).send().await?;
@@ -111,10 +106,10 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
             if receipts.are_held.len() != batch.len() {
                 return Err(replica.refuse("the number of receipts"));
             }
-            // The voter may be the only one that knows of a further keeper.
+            // The voter may be the only one that knows of a further participant.
             let state = replica.standing.state();
-            let badge = replica.checked(Badge::of(&reply.headers))?;
-            if !state.agrees(&badge) {
+            let summary = replica.checked(ReplicaSummary::of(&reply.headers))?;
+            if !state.agrees(&summary) {
                 return Err(Status::new(
                     Code::AppError,
                     "it holds another roster or other keepers",
@@ -122,13 +117,13 @@ async fn collect(replica: &Replica, (keeper, voter): Source) -> Result<(), Statu
             }
 
             let mut all = replica.standing.receipts();
-            let held = all.entry(keeper).or_default();
+            let held = all.entry(participant).or_default();
             for (tombstone, is_held) in batch.iter().zip(receipts.are_held.iter()) {
                 if *is_held {
                     held.tombstones.insert(TombstoneId::of(&keyspace, tombstone));
                 }
             }
-            held.turn = held.turn.max(receipts.turn.of_third());
+            held.seqno = held.seqno.max(receipts.seqno.check());
         }
     }
     Ok(())
@@ -149,24 +144,24 @@ async fn drop_outdated(replica: &Replica) {
     }
 }
 
-/// Says which of `tombstones` `keeper` holds: from the index if that is the local voter, and
+/// Says which of `tombstones` `participant` holds: from the index if that is the local voter, and
 /// otherwise from its receipts.
 pub(super) fn answer(
     replica: &Replica,
-    keeper: KeeperId,
+    participant: ReplicaId,
     keyspace: &str,
     tombstones: &[(Key, Version)],
 ) -> Result<Option<ReceiptsReply>, Failure> {
     let state = replica.standing.state();
-    if keeper == state.own_id() && state.is_voting() {
+    if participant == state.own_id() && state.is_voting() {
         let are_held = replica.documents.index(keyspace, |index| {
             tombstones.iter().map(|(key, version)| index.version(key) >= Some(*version)).collect()
         });
-        return Ok(Some(ReceiptsReply { are_held, turn: replica.standing.turn()?.into() }));
+        return Ok(Some(ReceiptsReply { are_held, seqno: replica.standing.seqno()? }));
     }
 
     let receipts = replica.standing.receipts();
-    let Some(held) = receipts.get(&keeper) else { return Ok(None) };
+    let Some(held) = receipts.get(&participant) else { return Ok(None) };
     let are_held = tombstones.iter().map(|tombstone| held.contains(keyspace, tombstone)).collect();
-    Ok(Some(ReceiptsReply { are_held, turn: held.turn.into() }))
+    Ok(Some(ReceiptsReply { are_held, seqno: held.seqno }))
 }

@@ -1,22 +1,23 @@
-//! [`Janitor`]: purges old tombstones once every keeper has confirmed them (PROTOCOL.md §6.5).
+//! [`PurgeCoordinator`]: purges old tombstones once every participant has confirmed them
+//! (PROTOCOL.md §6.5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chinwag::protocol::time::{Instant, WallTime, nanos};
+use chinwag::protocol::time::Instant;
 use chinwag::{NodeId, Timestamp};
 use futures_lite::future::yield_now;
 use futures_util::future::join_all;
 
 use crate::model::document::Version;
 use crate::model::key::Key;
-use crate::replica::wire::{ArchivedTicket, Confirm, Freshness, Named, Purge, ReadTurn};
+use crate::replica::wire::{ArchivedPurgeToken, Confirm, Freshness, Named, Purge, Seqno};
 use crate::replica::{Failure, Replica};
-use crate::roster::badge::{Badge, CatchUp};
-use crate::roster::census::Census;
-use crate::roster::keepers::KeeperId;
 use crate::roster::old_copy::Confirmations;
-use crate::roster::state::State;
+use crate::roster::participants::ReplicaId;
+use crate::roster::raw::earlier;
+use crate::roster::state::SavedState;
+use crate::roster::summary::{Phase, ReplicaSummary};
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 use crate::sync::{horizons, peers};
@@ -24,9 +25,9 @@ use crate::sync::{horizons, peers};
 /// The task that purges old tombstones. Every replica runs it, but only the live voter with the
 /// lowest id acts.
 ///
-/// Each step of a purge returns `None` if nothing can be purged this time: a keeper has not
+/// Each step of a purge returns `None` if nothing can be purged this time: a participant has not
 /// confirmed, or a call or the storage has failed.
-pub(crate) struct Janitor {
+pub(crate) struct PurgeCoordinator {
     replica: Arc<Replica>,
     shared: Arc<Shared>,
 }
@@ -34,10 +35,10 @@ pub(crate) struct Janitor {
 /// The keys and versions of a batch of tombstones from one keyspace.
 type Tombstones = Vec<(Key, Version)>;
 
-/// The turn from which the messages of each keeper reflect a batch of tombstones.
-type Turns = BTreeMap<NodeId, ReadTurn>;
+/// The sequence number from which the messages of each participant reflect a batch of tombstones.
+type Seqnos = BTreeMap<NodeId, Seqno>;
 
-impl Janitor {
+impl PurgeCoordinator {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self { replica: shared.replica.clone(), shared }
     }
@@ -49,16 +50,16 @@ impl Janitor {
             let sleep = self.replica.node()?.sleep(self.replica.config.purge_interval);
             sleep.await;
             self.round().await?;
-            self.report_keepers(&mut reported);
+            self.report_participants(&mut reported);
         }
     }
 
-    /// Logs the absent keepers, unless they are the ones that were `reported` last.
-    fn report_keepers(&self, reported: &mut Vec<String>) {
+    /// Logs the absent participants, unless they are the ones that were `reported` last.
+    fn report_participants(&self, reported: &mut Vec<String>) {
         let state = self.replica.standing.state();
         let live = self.replica.standing.peers();
-        let absent = state.unseated_keepers().filter(|(keeper, _)| !live.contains(&keeper.id));
-        let ids: Vec<String> = absent.map(|(keeper, _)| keeper.id.to_string()).collect();
+        let outside = state.outside_roster().map(|(participant, _)| participant.id);
+        let ids = Vec::from_iter(outside.filter(|id| !live.contains(id)).map(|id| id.to_string()));
 
         if ids != *reported && !ids.is_empty() && self.is_first() {
             tracing::warn!(
@@ -78,8 +79,7 @@ impl Janitor {
     async fn round(&self) -> Result<(), Failure> {
         let now = self.replica.node()?.now();
         let until = now.mono + self.replica.config.purge_interval;
-        let age = nanos(self.replica.config.purge_after);
-        let before = Timestamp::at(WallTime::from_nanos(now.wall.as_nanos().saturating_sub(age)));
+        let before = earlier(now.wall, self.replica.config.purge_after);
 
         for keyspace in self.replica.documents.keyspaces() {
             let is_complete = self.purge_keyspace(&keyspace, before, until).await?;
@@ -106,15 +106,14 @@ impl Janitor {
             }
 
             let state = replica.standing.state();
-            let (voters, absent) = replica.standing.census_of(&replica.node()?, &state, |census| {
-                let voters = if census.may_purge() { Some(census.voting()) } else { None };
-                (voters, census.unable_to_confirm())
+            let (voters, absent) = replica.standing.replicas_in(&replica.node()?, &state, |set| {
+                (set.may_purge().then(|| set.voting()), set.unable_to_confirm())
             });
 
-            // An absent keeper cannot confirm, so its receipts must cover each tombstone.
+            // An absent participant cannot confirm, so its receipts must cover each tombstone.
             let count = tombstones.len();
-            let turns = self.keep_receipted(&absent, keyspace, &mut tombstones);
-            let (Some(voters), Some(turns)) = (voters, turns) else { return Ok(false) };
+            let seqnos = self.keep_receipted(&absent, keyspace, &mut tombstones);
+            let (Some(voters), Some(seqnos)) = (voters, seqnos) else { return Ok(false) };
             is_complete &= tombstones.len() == count;
             if tombstones.is_empty() {
                 // Without this, a long run of such batches would starve the other tasks.
@@ -122,7 +121,7 @@ impl Janitor {
                 continue;
             }
 
-            if self.purge(&state, &voters, keyspace, &tombstones, turns).await.is_none() {
+            if self.purge(&state, &voters, keyspace, &tombstones, seqnos).await.is_none() {
                 // The next round retries with fresh state.
                 return Ok(false);
             }
@@ -135,58 +134,60 @@ impl Janitor {
 
     /// Returns whether this replica votes, and no other live voter has a lower id.
     fn is_first(&self) -> bool {
-        let is_first = |census: &Census<'_>| census.voting().first() == Some(&self.replica.me);
-        self.replica.standing.census(is_first).unwrap_or(false)
+        let voters = self.replica.standing.replicas(|replicas| replicas.voting());
+        voters.is_ok_and(|voters| voters.first() == Some(&self.replica.me))
     }
 
-    /// Keeps those `tombstones` of which each of the keepers `absent` has given a receipt, and
-    /// returns the turns of these keepers. Returns `None` if one has given no receipt at all.
+    /// Keeps those `tombstones` of which each of the participants `absent` has given a receipt, and
+    /// returns the sequence numbers of these participants. Returns `None` if one has given no
+    /// receipt at all.
     fn keep_receipted(
         &self,
-        absent: &[KeeperId],
+        absent: &[ReplicaId],
         keyspace: &str,
         tombstones: &mut Tombstones,
-    ) -> Option<Turns> {
+    ) -> Option<Seqnos> {
         let receipts = self.replica.standing.receipts();
-        let mut turns = Turns::new();
-        for keeper in absent {
-            let held = receipts.get(keeper)?;
+        let mut seqnos = Seqnos::new();
+        for participant in absent {
+            let held = receipts.get(participant)?;
             tombstones.retain(|tombstone| held.contains(keyspace, tombstone));
-            let turn = turns.entry(keeper.id).or_default();
-            *turn = held.turn.max(*turn);
+            let seqno = seqnos.entry(participant.id).or_default();
+            *seqno = held.seqno.max(*seqno);
         }
-        Some(turns)
+        Some(seqnos)
     }
 
     /// Purges one batch in two phases: the live `voters` confirm the tombstones under the roster
-    /// and keepers of `state`, and then all remove them. `turns` has those of the other keepers.
+    /// and participants of `state`, and then all remove them. `seqnos` has those of the other
+    /// participants.
     async fn purge(
         &self,
-        state: &State,
+        state: &SavedState,
         voters: &BTreeSet<NodeId>,
         keyspace: &str,
         tombstones: &Tombstones,
-        mut turns: Turns,
+        mut seqnos: Seqnos,
     ) -> Option<()> {
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let replica = &self.replica;
-        let badge = state.badge(CatchUp::Done, replica.standing.stance());
+        let summary = state.summary(Phase::Ready, replica.standing.stance());
         let me = replica.me;
 
         // This replica confirms like every other voter: it holds the tombstones durably, and its
-        // later messages get later turns.
+        // later messages get later sequence numbers.
         let is_confirmed = horizons::reach(&self.shared, horizon).await.ok()?
-            && replica.confirm(&badge, horizon).await.ok()?;
+            && replica.confirm(&summary, horizon).await.ok()?;
         if !is_confirmed {
             return None;
         }
-        turns.insert(me, replica.standing.turn().ok()?);
+        seqnos.insert(me, replica.standing.seqno().ok()?);
         let mut confirmations = Confirmations::new(state.roster().id());
-        confirmations.add(me, replica.standing.state().ledger.cleansed);
+        confirmations.add(me, replica.standing.state().ledger.generation);
 
-        let origin = replica.standing.freshness(None).ok()?;
+        let freshness = replica.standing.freshness(None).ok()?;
         let message = Confirm {
-            origin,
+            freshness,
             keyspace: keyspace.to_owned(),
             tombstones: Named::all_of(tombstones),
             without: Vec::new(),
@@ -194,36 +195,39 @@ impl Janitor {
         let others = || voters.iter().copied().filter(|id| *id != me);
         let confirmed = join_all(others().map(|id| self.confirm(id, &message, state))).await;
         for (id, freshness) in others().zip(confirmed) {
-            let Freshness { turn, cleansed, .. } = freshness?;
-            turns.insert(id, turn);
-            confirmations.add(id, cleansed);
+            let Freshness { seqno, generation, .. } = freshness?;
+            seqnos.insert(id, seqno);
+            confirmations.add(id, generation);
         }
 
         replica.amend(|state| state.handle_confirmations(&confirmations)).await.ok()?;
-        self.forget(keyspace, tombstones, &turns, &confirmations, others().collect()).await
+        self.forget(keyspace, tombstones, &seqnos, &confirmations, others().collect()).await
     }
 
-    /// Asks the voter `node` to confirm the tombstones, retrying once if the request was stale.
-    /// Returns the voter's turn (message sequence number) and generation if it confirmed under the
-    /// roster of `state`.
-    async fn confirm(&self, node: NodeId, message: &Confirm, state: &State) -> Option<Freshness> {
-        let client = self.replica.node().ok()?.client::<StoreService>(node);
-        let config = &self.replica.config;
-        let client = client.timeout(config.timeout);
-        let badge = state.badge(CatchUp::Done, self.replica.standing.stance());
-        let mut reply = peers::send(&client, message, badge).await.ok()?;
+    /// Asks the voter `id` to confirm the tombstones, retrying once if the request was stale.
+    /// Returns the voter's sequence number and generation if it confirmed under the roster of
+    /// `state`.
+    async fn confirm(
+        &self,
+        id: NodeId,
+        message: &Confirm,
+        state: &SavedState,
+    ) -> Option<Freshness> {
+        let client = self.replica.node().ok()?.client::<StoreService>(id);
+        let client = client.timeout(self.replica.config.timeout);
+        let summary = state.summary(Phase::Ready, self.replica.standing.stance());
+        let mut reply = peers::send(&client, message, summary).await.ok()?;
 
-        let ticket = reply.body.stale.as_ref().map(ArchivedTicket::check);
-        if let Some(ticket) = ticket {
+        if let Some(token) = reply.body.stale.as_ref().map(ArchivedPurgeToken::check) {
             // Resend the same tombstones: even one that was purged meanwhile cannot revive a key.
-            let origin = self.replica.standing.freshness(Some(ticket)).ok()?;
-            reply =
-                peers::send(&client, &Confirm { origin, ..message.clone() }, badge).await.ok()?;
+            let freshness = self.replica.standing.freshness(Some(token)).ok()?;
+            let again = Confirm { freshness, ..message.clone() };
+            reply = peers::send(&client, &again, summary).await.ok()?;
         }
 
-        let badge = Badge::of(&reply.headers).ok()?;
-        let counts = badge.votes_in(state.roster(), node);
-        if counts && reply.body.is_held { reply.body.origin.check().ok() } else { None }
+        let summary = ReplicaSummary::of(&reply.headers).ok()?;
+        let counts = summary.votes_in(state.roster(), id);
+        if counts && reply.body.is_held { reply.body.freshness.check().ok() } else { None }
     }
 
     /// Tells the voters `others` to remove the `tombstones`, and then removes them locally.
@@ -233,14 +237,14 @@ impl Janitor {
         &self,
         keyspace: &str,
         tombstones: &[(Key, Version)],
-        turns: &Turns,
+        seqnos: &Seqnos,
         confirmations: &Confirmations,
         others: Vec<NodeId>,
     ) -> Option<()> {
         let message = Purge {
             keyspace: keyspace.to_owned(),
             tombstones: Named::all_of(tombstones),
-            turns: turns.iter().map(|(node, turn)| (node.get(), (*turn).into())).collect(),
+            seqnos: seqnos.iter().map(|(node, seqno)| (node.get(), *seqno)).collect(),
         };
 
         let header = &confirmations.to_header();
@@ -255,8 +259,8 @@ impl Janitor {
         }));
         let are_notified = notified.await.iter().all(Result::is_ok);
 
-        let turns = turns.iter().map(|(node, turn)| (*node, *turn)).collect();
-        let purged = self.replica.purge(keyspace, tombstones.to_vec(), turns).await.ok()?;
+        let seqnos = seqnos.iter().map(|(node, seqno)| (*node, *seqno)).collect();
+        let purged = self.replica.purge(keyspace, tombstones.to_vec(), seqnos).await.ok()?;
         if purged.is_some() && are_notified { Some(()) } else { None }
     }
 }

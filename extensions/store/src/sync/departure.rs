@@ -18,8 +18,8 @@ use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::replica::error::{ForgetError, RetireError};
 use crate::replica::{Failure, Replica};
-use crate::roster::census::{Census, Peer};
 use crate::roster::changes::Intent;
+use crate::roster::replica_set::{LivePeer, ReplicaSet};
 
 /// The longest time for each of the two steps that need this node to be a member. Together they end
 /// before the node announces its leave.
@@ -33,7 +33,7 @@ const RETRY_TIME: Duration = Duration::from_millis(400);
 /// The others can learn it from that one.
 const ANNOUNCE_TIME: Duration = Duration::from_millis(400);
 
-/// Waits until the node leaves. It then hands over, gives up its seat as far as time allows, and
+/// Waits until the node leaves. It then hands over, leaves the roster as far as time allows, and
 /// hands over once more when the node's handlers have ended.
 pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Failure> {
     let replica = &shared.replica;
@@ -45,7 +45,7 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     let asked = shared.readiness.evidence().tick();
     let first = replica.runtime().timeout(STEP_MAX, hand_over(shared, asked, 1)).await;
 
-    give_up_seat(shared, begun).await?;
+    leave_roster(shared, begun).await?;
 
     // A first hand-over that has failed is repeated while the node's handlers end.
     let rest = async {
@@ -61,7 +61,7 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     if is_reachable || replica.documents.roots() != roots {
         let sealed = seal(shared);
         let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
-        // After a failure this replica stays a keeper, so a write needs no quorum.
+        // After a failure this replica stays a participant, so a write needs no quorum.
         shared.set_sealed(has_handed_over);
     }
     Ok(())
@@ -77,9 +77,9 @@ where
     let until = runtime.now().mono + RETRY_TIME;
 
     while !attempt().await? {
-        let is_alone =
-            shared.replica.standing.census(|census| census.voting_peers().next().is_none())?;
-        if is_alone || runtime.now().mono >= until {
+        let others =
+            shared.replica.standing.replicas(|replicas| replicas.other_voters().count())?;
+        if others == 0 || runtime.now().mono >= until {
             return Ok(false);
         }
         runtime.sleep(RETRY_TIME / 4).await;
@@ -88,30 +88,29 @@ where
 }
 
 /// Has this replica removed from the roster, if that is possible in the two steps from `begun`.
-async fn give_up_seat(shared: &Shared, begun: Instant) -> Result<(), Failure> {
+async fn leave_roster(shared: &Shared, begun: Instant) -> Result<(), Failure> {
     // A joining replica may still need this voter's documents and its vote.
-    let is_unneeded = |census: &Census<'_>| {
-        let has_joiner = census.peers.iter().any(Peer::is_joining);
-        let is_needed = has_joiner && census.state.is_voting() && census.may_change();
+    let is_unneeded = |replicas: &ReplicaSet<'_>| {
+        let has_joiner = replicas.peers.iter().any(LivePeer::is_joining);
+        let is_needed = has_joiner && replicas.state.is_voting() && replicas.may_change();
         if is_needed { None } else { Some(()) }
     };
     shared.wait_for(begun + STEP_MAX, is_unneeded).await?;
 
     shared.set_intent(Intent::Leave);
     let wall = shared.replica.node()?.now().wall;
-    let is_done = |census: &Census<'_>| {
-        if !census.may_yet_leave(wall) && is_roster_known(census) { Some(()) } else { None }
+    let is_done = |replicas: &ReplicaSet<'_>| {
+        if !replicas.may_yet_leave(wall) && is_roster_known(replicas) { Some(()) } else { None }
     };
     shared.wait_for(begun + 2 * STEP_MAX, is_done).await.map(drop)
 }
 
 /// Sends the local documents to all live voters concurrently. Returns `true` as soon as `needed`
 /// voters have all from before `asked`, and the local data centre has the copies that
-/// [`Census::local_recipients`] names.
+/// [`ReplicaSet::local_recipients`] names.
 async fn hand_over(shared: &Shared, asked: Tick, mut needed: usize) -> Result<bool, Failure> {
-    let (voters, (local, mut lacking)) = shared.replica.standing.census(|census| {
-        let voters: Vec<_> = census.voting_peers().map(|peer| peer.id).collect();
-        (voters, census.local_recipients())
+    let (voters, (local, mut lacking)) = shared.replica.standing.replicas(|replicas| {
+        (Vec::from_iter(replicas.other_voters()), replicas.local_recipients())
     })?;
 
     let push = |peer| async move {
@@ -150,7 +149,7 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
     let replica = &shared.replica;
     loop {
         let before = replica.standing.state();
-        let recipients_min = replica.standing.census(|census| census.recipients_min())?;
+        let recipients_min = replica.standing.replicas(|replicas| replicas.recipients_min())?;
         let has_sent = hand_over(shared, asked, recipients_min).await?;
 
         // The recipients were counted under the earlier roster, so a new one needs a new hand-over.
@@ -164,8 +163,8 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
         let now = replica.node()?.now().wall;
         let intent = shared.intent();
         let noted = replica.amend(|state| {
-            // A later write must not make a new replica a keeper again.
-            state.begin_first_term(now);
+            // A later write must not make a new replica a participant again.
+            state.begin_first_session(now);
             // A replica withholds its old documents until it learns that it is intact.
             let has_sent_all = before.is_intact() || !state.is_intact();
             if has_sent_all {
@@ -180,11 +179,10 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
     }
 }
 
-/// Sends the local list of keepers to the live voters.
+/// Sends the local list of participants to the live voters.
 async fn announce(replica: &Replica) -> Result<(), Failure> {
     let until = replica.node()?.now().mono + replica.config.timeout;
-    let voters: Vec<_> =
-        replica.standing.census(|census| census.voting_peers().map(|peer| peer.id).collect())?;
+    let voters: Vec<_> = replica.standing.replicas(|replicas| replicas.other_voters().collect())?;
     let mut greetings: FuturesUnordered<_> =
         voters.into_iter().map(|peer| peers::greet(replica, peer, until)).collect();
 
@@ -195,11 +193,10 @@ async fn announce(replica: &Replica) -> Result<(), Failure> {
 }
 
 /// Returns whether most live voters, if there are any, hold the local replica's roster.
-fn is_roster_known(census: &Census<'_>) -> bool {
-    let knows =
-        |peer: &&Peer<'_>| peer.heard.is_some_and(|heard| heard.badge.holds(census.roster().id()));
-    let live = census.voting_peers().count();
-    let knowing = census.voting_peers().filter(knows).count();
+fn is_roster_known(replicas: &ReplicaSet<'_>) -> bool {
+    let summaries = replicas.voting_peers().filter_map(LivePeer::summary);
+    let live = replicas.voting_peers().count();
+    let knowing = summaries.filter(|summary| summary.holds(replicas.roster().id())).count();
     live == 0 || 2 * knowing > live
 }
 
@@ -225,10 +222,10 @@ pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError>
     until_done(shared, || hand_over(shared, asked, 1)).await?;
 
     shared.set_intent(Intent::Retire);
-    let outcome = |census: &Census<'_>| {
-        if !census.state.is_seated() && is_roster_known(census) {
+    let outcome = |replicas: &ReplicaSet<'_>| {
+        if !replicas.state.is_in_roster() && is_roster_known(replicas) {
             Some(Ok(()))
-        } else if is_last(census) {
+        } else if is_last(replicas) {
             Some(Err(RetireError::Last))
         } else {
             None
@@ -248,7 +245,7 @@ where
     F: Future<Output = Result<bool, Failure>>,
 {
     while !attempt().await? {
-        if shared.survey.is_settled()? && shared.replica.standing.census(is_last)? {
+        if shared.discovery.is_settled()? && shared.replica.standing.replicas(is_last)? {
             return Err(RetireError::Last);
         }
         let sleep = shared.replica.node()?.sleep(UPKEEP_EVERY / 4);
@@ -257,8 +254,8 @@ where
     Ok(())
 }
 
-fn is_last(census: &Census<'_>) -> bool {
-    census.peers.is_empty() && census.missing().into_iter().all(|id| census.is_gone(id))
+fn is_last(replicas: &ReplicaSet<'_>) -> bool {
+    replicas.peers.is_empty() && replicas.missing().into_iter().all(|id| replicas.is_gone(id))
 }
 
 /// Marks the absent replica `id` as permanently lost. If enough voters are live, waits for its
@@ -267,21 +264,21 @@ fn is_last(census: &Census<'_>) -> bool {
 pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), ForgetError> {
     let replica = &shared.replica;
     // A replica that has just started may not know yet which voters are live.
-    shared.survey.ask().await?;
+    shared.discovery.ask().await?;
 
     // A repeated call must not void the comparisons that the first one has begun.
-    if replica.standing.census(|census| !census.is_live(id) && !census.is_gone(id))? {
+    if replica.standing.replicas(|replicas| !replicas.is_live(id) && !replicas.is_gone(id))? {
         shared.note_command();
     }
 
     let own = replica.clone();
     replica.to_the_end(async move { mark_forgotten(&own, id).await }).await??;
 
-    if replica.standing.census(|census| census.may_change_soon())? {
-        let outcome = |census: &Census<'_>| removal_outcome(census, id);
+    if replica.standing.replicas(|replicas| replicas.may_change_soon())? {
+        let outcome = |replicas: &ReplicaSet<'_>| removal_outcome(replicas, id);
         shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(ForgetError::Closed))?;
-        // Another voter may have known of a later term.
-        replica.amend(|state| state.keeping.keepers.release(|keeper, _| keeper.id == id)).await?;
+        // Another voter may have known of a later session.
+        replica.amend(|state| state.deregister_node(id)).await?;
     }
 
     shared.readiness.check();
@@ -289,15 +286,15 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
 }
 
 /// Returns the result of forgetting `id`, or `None` while a removal is still awaited.
-fn removal_outcome(census: &Census<'_>, id: NodeId) -> Option<Result<(), ForgetError>> {
-    let is_voter = census.roster().voters().contains_key(&id);
+fn removal_outcome(replicas: &ReplicaSet<'_>, id: NodeId) -> Option<Result<(), ForgetError>> {
+    let is_voter = replicas.roster().lists(id);
     // The voter has returned since it was marked.
-    if is_voter && !census.is_gone(id) {
+    if is_voter && !replicas.is_gone(id) {
         return Some(Err(ForgetError::Live(id)));
     }
 
     // Voters that were forgotten while no majority was live are awaited too.
-    if !census.gone().is_empty() && census.may_change_soon() {
+    if !replicas.gone().is_empty() && replicas.may_change_soon() {
         return None;
     }
 
@@ -312,14 +309,14 @@ fn removal_outcome(census: &Census<'_>, id: NodeId) -> Option<Result<(), ForgetE
 /// `id` is live or unknown.
 async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError> {
     let marked = replica.amend(|state| {
-        let owes_hand_over = replica.standing.census_of(&replica.node()?, state, |census| {
-            if census.is_live(id) {
+        let owes_hand_over = replica.standing.replicas_in(&replica.node()?, state, |replicas| {
+            if replicas.is_live(id) {
                 return Err(ForgetError::Live(id));
             }
-            if !is_known(census, id) {
+            if !is_known(replicas, id) {
                 return Err(ForgetError::Unknown(id));
             }
-            Ok(census.owes_hand_over(id))
+            Ok(replicas.owes_hand_over(id))
         })?;
         state.forget(id);
         Ok::<_, ForgetError>(owes_hand_over)
@@ -337,14 +334,13 @@ async fn mark_forgotten(replica: &Replica, id: NodeId) -> Result<(), ForgetError
 }
 
 /// Returns whether the local state, or the ledger of a live peer, names the replica `id`.
-fn is_known(census: &Census<'_>, id: NodeId) -> bool {
-    let names = |peer: &Peer<'_>| {
-        peer.statement().is_some_and(|statement| statement.members.contains_key(&id))
-    };
+fn is_known(replicas: &ReplicaSet<'_>, id: NodeId) -> bool {
+    let names =
+        |peer: &LivePeer<'_>| peer.ledger().is_some_and(|ledger| ledger.members.contains_key(&id));
 
     // Only the roster names the id under which this storage has run before.
-    census.state.ledger.members.contains_key(&id)
-        || census.roster().voters().contains_key(&id)
-        || census.state.keepers().contains(id)
-        || census.peers.iter().any(names)
+    replicas.state.ledger.members.contains_key(&id)
+        || replicas.roster().lists(id)
+        || replicas.state.participants().contains(id)
+        || replicas.peers.iter().any(names)
 }

@@ -1,5 +1,5 @@
-//! [`Survey`]: a newly started replica asks every member whether it runs a store, because gossip
-//! may not have delivered that metadata yet (PROTOCOL.md §6.3.8).
+//! [`StoreDiscovery`]: a newly started replica asks every member whether it runs a store, because
+//! gossip may not have delivered that metadata yet (PROTOCOL.md §6.3.8).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,28 +21,28 @@ pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// never arrives if its store closes first.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-pub(crate) struct Survey {
+pub(crate) struct StoreDiscovery {
     replica: Arc<Replica>,
     /// The end of the startup period, one `timeout` after the start. From then on, gossip alone
     /// tells which members are replicas.
     pub(crate) until: Instant,
-    /// The number of survey rounds that have begun. A round queries all members not yet heard from.
+    /// The number of rounds that have begun. A round queries all members not yet heard from.
     rounds: AtomicU64,
-    /// The lock held during a survey round. All callers that wait for it share the next round.
-    turn: tokio::sync::Mutex<()>,
+    /// The lock held during a round. All callers that wait for it share the next round.
+    round_lock: tokio::sync::Mutex<()>,
     has_asked: AtomicBool,
     /// The members that have answered that they have no store, as they were known when asked. No
     /// other lock is taken while this one is held.
     without_store: Mutex<BTreeMap<NodeId, Member>>,
 }
 
-impl Survey {
+impl StoreDiscovery {
     pub(crate) fn new(replica: Arc<Replica>, until: Instant) -> Self {
         Self {
             replica,
             until,
             rounds: AtomicU64::new(0),
-            turn: tokio::sync::Mutex::new(()),
+            round_lock: tokio::sync::Mutex::new(()),
             has_asked: AtomicBool::new(false),
             without_store: Mutex::default(),
         }
@@ -72,15 +72,15 @@ impl Survey {
         }
 
         if !self.unheard()?.is_empty() {
-            let survey = self.clone();
+            let discovery = self.clone();
             let before = self.rounds.load(Ordering::Acquire);
             // Run in a node task: the round holds locks, and the user may stop polling this future.
-            self.replica.to_the_end(async move { survey.round(before).await }).await??;
+            self.replica.to_the_end(async move { discovery.round(before).await }).await??;
         }
 
-        // The first survey can change the answer of `is_settled`, for which other tasks wait.
+        // The first round can change the answer of `is_settled`, for which other tasks wait.
         if !self.has_asked.swap(true, Ordering::AcqRel) {
-            self.replica.standing.stir();
+            self.replica.standing.notify_change();
         }
         Ok(())
     }
@@ -103,7 +103,7 @@ impl Survey {
     /// Queries all members that have not reported as replicas, concurrently. Does nothing if
     /// another round has begun since the round counter was `before`.
     async fn round(&self, before: u64) -> Result<(), Failure> {
-        let _turn = self.turn.lock().await;
+        let _round = self.round_lock.lock().await;
         if self.rounds.load(Ordering::Acquire) == before {
             self.rounds.store(before + 1, Ordering::Release);
             join_all(self.unheard()?.iter().map(|member| self.hail(member))).await;
@@ -146,9 +146,9 @@ impl Survey {
     /// Returns the members that may run a store, but have not reported as replicas.
     fn unheard(&self) -> Result<Vec<Member>, Failure> {
         let view = self.replica.node()?.members();
-        let mut unheard: Vec<Member> = self.replica.standing.census(|census| {
-            let is_heard = |id| census.peer(id).is_some_and(|peer| peer.statement().is_some());
-            view.members().iter().filter(|member| !is_heard(member.id)).cloned().collect()
+        let mut unheard: Vec<Member> = self.replica.standing.replicas(|replicas| {
+            let members = view.members().iter();
+            members.filter(|member| !replicas.has_ledger_of(member.id)).cloned().collect()
         })?;
 
         // A replica without a roster could found a second store, so it trusts no earlier answer.

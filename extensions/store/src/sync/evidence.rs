@@ -7,7 +7,7 @@ use chinwag::NodeId;
 use chinwag::client::Headers;
 
 use crate::roster::RosterId;
-use crate::roster::claims::Invalid;
+use crate::roster::raw::Invalid;
 
 /// The name of the message header that carries a [`RequestId`].
 pub(crate) const HEADER: &str = "request";

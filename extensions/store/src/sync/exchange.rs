@@ -20,10 +20,10 @@ use crate::model::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
 use crate::replica::documents::index::Listed;
 use crate::replica::wire::{self, ArchivedCompared, ArchivedRootsReply, Compare, Invalid};
 use crate::replica::{Failure, Replica};
-use crate::roster::badge::{Badge, Phase};
-use crate::roster::keepers::KeeperId;
-use crate::roster::ledger::Statement;
-use crate::roster::state::State;
+use crate::roster::ledger::PeerLedger;
+use crate::roster::participants::ReplicaId;
+use crate::roster::state::SavedState;
+use crate::roster::summary::{Phase, ReplicaSummary};
 use crate::roster::{RosterId, StorageId};
 use crate::sync::evidence::Tick;
 use crate::sync::peers;
@@ -51,7 +51,7 @@ pub(crate) struct Exchange<'a> {
     replica: &'a Arc<Replica>,
     transfer: Transfer<'a>,
     peer: NodeId,
-    terms: Terms,
+    params: ExchangeParams,
     begun: Tick,
     /// The wall time of `begun`.
     began_at: Timestamp,
@@ -61,11 +61,12 @@ pub(crate) struct Exchange<'a> {
 
 /// The parameters of an exchange. An interrupted exchange is resumed only with equal parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Terms {
+struct ExchangeParams {
     /// The peer's epoch, which changes when the peer restarts. `None` if the peer is not a member.
     epoch: Option<u64>,
-    /// The peer's phase, storage id and roster id at the start of the exchange. Its list of keepers
-    /// is left out: that changes whenever any replica starts, which voids no comparison.
+    /// The peer's phase, storage id and roster id at the start of the exchange. Its list of
+    /// participants is left out: that changes whenever any replica starts, which voids no
+    /// comparison.
     phase: Phase,
     storage: StorageId,
     roster: RosterId,
@@ -87,21 +88,27 @@ enum Surplus {
 
 impl Surplus {
     /// Chooses the action for an exchange of the local replica, whose state is `state`, with a peer
-    /// that has this `badge` and `floor`.
-    fn choose(purpose: Purpose, state: &State, badge: Badge, floor: Timestamp) -> Self {
+    /// that has this `summary` and `watermark`.
+    fn choose(
+        purpose: Purpose,
+        state: &SavedState,
+        summary: ReplicaSummary,
+        watermark: Timestamp,
+    ) -> Self {
         // An intact replica has missed no purge, so its documents cannot revive a deleted key.
         if state.is_intact() {
             return Self::Sent(Timestamp::default());
         }
 
         // A peer that is catching up fetches the documents itself. A hand-over cannot rely on that.
-        if badge.phase != Phase::Ready && purpose != Purpose::HandOver {
+        if summary.phase != Phase::Ready && purpose != Purpose::HandOver {
             return Self::Kept;
         }
 
-        // Documents up to the peer's floor may have been deleted and purged without this replica.
+        // Documents up to the peer's watermark may have been deleted and purged without this
+        // replica.
         if state.join.is_joining {
-            return Self::Sent(floor);
+            return Self::Sent(watermark);
         }
         Self::Sent(Timestamp::default())
     }
@@ -112,7 +119,7 @@ impl Surplus {
 /// down.
 #[derive(Debug)]
 pub(crate) struct Walk {
-    terms: Terms,
+    params: ExchangeParams,
     /// The start of the first exchange of this walk. Later writes may be missed.
     begun: Tick,
     /// The wall time of `begun`.
@@ -158,40 +165,43 @@ impl<'a> Exchange<'a> {
         let timeout = shared.config.timeout;
         let client = replica.node()?.client::<StoreService>(peer).timeout(timeout);
 
-        let (mut reply, mut theirs, mut badge) = peers::ask_roots(replica, &client).await?;
-        if !replica.standing.state().agrees(&badge) {
-            // The two replicas differ in roster or keepers, and a greeting reconciles them.
+        let (mut reply, mut theirs, mut summary) = peers::ask_roots(replica, &client).await?;
+        if !replica.standing.state().agrees(&summary) {
+            // The two replicas differ in roster or participants, and a greeting reconciles them.
             let until = replica.node()?.now().mono + timeout;
             peers::greet(replica, peer, until).await?;
-            (reply, theirs, badge) = peers::ask_roots(replica, &client).await?;
+            (reply, theirs, summary) = peers::ask_roots(replica, &client).await?;
         }
         let roots = replica.checked(roots_of(&reply.body))?;
 
         let is_handing_over = purpose == Purpose::HandOver;
         // A replica that is catching up uses one peer at a time, or each would send it everything.
-        let is_behind = replica.standing.badge().phase != Phase::Ready && !is_handing_over;
+        let is_behind = replica.standing.summary().phase != Phase::Ready && !is_handing_over;
         let _only_one = if is_behind { Some(shared.catching_up.lock().await) } else { None };
 
         let state = replica.standing.state();
-        let is_voter = badge.counts_in(state.roster(), peer) && theirs.is_cleansed;
-        if is_handing_over && !badge.votes_in(state.roster(), peer) {
+        let is_voter = summary.counts_in(state.roster(), peer) && theirs.has_latest_generation;
+        if is_handing_over && !summary.votes_in(state.roster(), peer) {
             return Err(Status::new(Code::AppError, EMPTIED));
         }
-        if badge.is_joining() && replica.standing.census(|census| !census.voting().is_empty())? {
+        if summary.is_joining()
+            && replica.standing.replicas(|replicas| !replicas.voting().is_empty())?
+        {
             // A joining peer fetches and sends documents in the exchanges that it starts itself.
             return Ok(begun);
         }
 
-        let surplus = Surplus::choose(purpose, &state, badge, theirs.floor);
+        let surplus = Surplus::choose(purpose, &state, summary, theirs.watermark);
         let epoch = replica.node()?.members().get(peer).map(|member| member.epoch.get());
-        let Badge { phase, storage, roster, .. } = badge;
-        let terms = Terms { epoch, phase, storage, roster, fetches: !is_handing_over, surplus };
-        let transfer = Transfer::new(replica, peer, badge)?;
+        let ReplicaSummary { phase, storage, roster, .. } = summary;
+        let params =
+            ExchangeParams { epoch, phase, storage, roster, fetches: !is_handing_over, surplus };
+        let transfer = Transfer::new(replica, peer, summary)?;
         let lost = AtomicUsize::new(0);
-        let mut exchange = Self { shared, replica, transfer, peer, terms, begun, began_at, lost };
+        let mut exchange = Self { shared, replica, transfer, peer, params, begun, began_at, lost };
 
-        if is_voter && is_behind && shared.readiness.must_cleanse(&state) {
-            exchange.cleanse(&state, &theirs, &roots).await?;
+        if is_voter && is_behind && shared.readiness.must_drop_zombies(&state) {
+            exchange.drop_zombies(&state, &theirs, &roots).await?;
         }
         let walked = exchange.keyspaces(&roots).await;
         let Walk { begun, began_at, .. } =
@@ -202,11 +212,11 @@ impl<'a> Exchange<'a> {
             exchange.note_complete(&state, began_at);
             // A resumed walk may have missed the documents that `theirs` is about.
             if begun == exchange.begun && state.join.is_joining {
-                exchange.inherit_absences(&state, &theirs).await?;
+                exchange.inherit_missed(&state, &theirs).await?;
             }
             shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
             shared.readiness.note_copied();
-            replica.standing.stir();
+            replica.standing.notify_change();
         }
         Ok(begun)
     }
@@ -222,64 +232,68 @@ impl<'a> Exchange<'a> {
 
     /// Records that the replica has had every document which the peer held at the time `began_at`
     /// (PROTOCOL.md §6.5.9).
-    fn note_complete(&self, before: &State, began_at: Timestamp) {
+    fn note_complete(&self, before: &SavedState, began_at: Timestamp) {
         let standing = &self.replica.standing;
         let roster = before.roster();
-        standing.compared_at().retain(|voter, _| roster.seats(voter.id, voter.storage));
-        let peer = KeeperId { id: self.peer, storage: self.terms.storage };
+        standing.compared_at().retain(|voter, _| roster.includes(voter.id, voter.storage));
+        let peer = ReplicaId { id: self.peer, storage: self.params.storage };
         standing.compared_at().insert(peer, began_at);
     }
 
     /// Saves what the peer knows of the absent voters, unless the roster has changed meanwhile.
-    async fn inherit_absences(&self, before: &State, theirs: &Statement) -> Result<(), Failure> {
+    async fn inherit_missed(
+        &self,
+        before: &SavedState,
+        theirs: &PeerLedger,
+    ) -> Result<(), Failure> {
         let standing = &self.replica.standing;
         let roster = before.roster();
         let inherited = self.replica.amend(|state| {
             if state.roster().id() == roster.id() {
-                let _closed = standing.census(|census| census.inherit_absences(state, theirs));
+                let _closed = standing.replicas(|replicas| replicas.inherit_missed(state, theirs));
             }
         });
         inherited.await
     }
 
-    /// Cleans up after missed purges: adopts the peer's floor, up to which tombstones may have been
-    /// purged. Drops the local documents up to that floor that the peer lacks or holds in an older
-    /// version, except tombstones and unsettled writes (PROTOCOL.md §6.5.6).
-    async fn cleanse(
+    /// Cleans up after missed purges: adopts the peer's watermark, up to which tombstones may have
+    /// been purged. Drops the local documents up to that watermark that the peer lacks or holds in
+    /// an older version, except tombstones and unsettled writes (PROTOCOL.md §6.5.6).
+    async fn drop_zombies(
         &mut self,
-        state: &State,
-        theirs: &Statement,
+        state: &SavedState,
+        theirs: &PeerLedger,
         roots: &BTreeMap<String, u64>,
     ) -> Result<(), Status> {
         let replica = self.replica;
 
         // The peer may have missed the same purges as this replica. It then reports fewer of them
-        // than most voters, so a later exchange must cleanse.
-        let agreed = replica.standing.census(|census| census.own_absence())?;
-        let absence = theirs.absence(replica.me);
-        if agreed.generation > absence.generation.max(state.ledger.cleansed) {
-            // The other voters' ledgers may instead be from before this replica was seated, so
-            // fetch them again.
+        // than most voters, so a later exchange must drop the zombies.
+        let agreed = replica.standing.replicas(|replicas| replicas.own_missed_purges())?;
+        let missed = theirs.missed(replica.me);
+        if agreed.generation > missed.generation.max(state.ledger.generation) {
+            // The other voters' ledgers may instead be from before this replica was added, so fetch
+            // them again.
             let until = replica.node()?.now().mono + replica.config.timeout;
             let others = replica.standing.peers();
             join_all(others.into_iter().map(|id| peers::hail(replica, id, until))).await;
             return Ok(());
         }
 
-        // An old copy has kept its seat, so it loses no write that the peer has never had.
-        let is_old_copy = !state.ledger.is_cleansed() && state.is_accused_by(theirs);
-        let horizon = if is_old_copy { absence.horizon } else { theirs.floor };
+        // An old copy has stayed in the roster, so it loses no write that the peer has never had.
+        let is_old_copy = !state.ledger.has_latest_generation() && state.is_accused_by(theirs);
+        let horizon = if is_old_copy { missed.horizon } else { theirs.watermark };
 
-        replica.raise_floor(theirs.floor).await?;
+        replica.raise_watermark(theirs.watermark).await?;
         if horizon > Timestamp::default() && !replica.standing.state().is_intact() {
-            // This walk drops the surplus. The caller's walk then uses the original terms.
-            let surplus = replace(&mut self.terms.surplus, Surplus::Dropped(horizon));
+            // This walk drops the surplus. The caller's walk then uses the original parameters.
+            let surplus = replace(&mut self.params.surplus, Surplus::Dropped(horizon));
             let walked = self.keyspaces(roots).await;
             if !is_old_copy {
                 self.report_loss();
             }
             walked?;
-            self.terms.surplus = surplus;
+            self.params.surplus = surplus;
         }
 
         let generation = state.ledger.own.generation;
@@ -287,10 +301,10 @@ impl<'a> Exchange<'a> {
         // restarts before.
         if !is_old_copy {
             replica
-                .amend(|state| state.ledger.cleansed = state.ledger.cleansed.max(generation))
+                .amend(|state| state.ledger.generation = state.ledger.generation.max(generation))
                 .await?;
         }
-        self.shared.readiness.note_cleansed(state.roster().id(), generation);
+        self.shared.readiness.note_zombies_dropped(state.roster().id(), generation);
         Ok(())
     }
 
@@ -343,14 +357,15 @@ impl<'a> Exchange<'a> {
         walk.refusal.take().map_or(Ok(walk), Err)
     }
 
-    /// Takes the interrupted walk with the peer if it has the same terms, or else begins a new one.
+    /// Takes the interrupted walk with the peer if it has the same parameters, or else begins a new
+    /// one.
     fn resume_or_begin_walk(&self) -> Walk {
-        let terms = self.terms;
+        let params = self.params;
         let stopped = lock(&self.shared.walks).remove(&self.peer);
         match stopped {
-            Some(walk) if walk.terms == terms => walk,
+            Some(walk) if walk.params == params => walk,
             _ => Walk {
-                terms,
+                params,
                 begun: self.begun,
                 began_at: self.began_at,
                 keyspace: String::new(),
@@ -390,9 +405,9 @@ impl<'a> Exchange<'a> {
     /// its root hash at the peer.
     fn should_copy(&self, name: &str, theirs: u64) -> bool {
         // Do not copy from a joining peer: its own copy may have only the first keys so far.
-        let may_copy = self.terms.fetches
+        let may_copy = self.params.fetches
             && self.replica.standing.is_joining()
-            && self.terms.phase != Phase::Joining;
+            && self.params.phase != Phase::Joining;
         let ours = self.replica.documents.index(name, |index| index.sum(Range::ALL).sum);
         may_copy && theirs != 0 && theirs != ours
     }
@@ -462,7 +477,7 @@ impl<'a> Exchange<'a> {
             return self.missing(name, range, &BTreeMap::new(), differences).await;
         }
         if ours.count == 0 {
-            if self.terms.fetches {
+            if self.params.fetches {
                 differences.fetch.push(range);
             }
             return self.move_some(name, differences).await;
@@ -499,7 +514,7 @@ impl<'a> Exchange<'a> {
             };
             let is_wanted = |version: &Version| !is_ours(version) && !is_older(version);
 
-            if self.terms.fetches && versions.iter().any(is_wanted) {
+            if self.params.fetches && versions.iter().any(is_wanted) {
                 differences.fetch.push(Range::one(*hash));
                 self.move_some(name, differences).await?;
             }
@@ -518,7 +533,7 @@ impl<'a> Exchange<'a> {
         theirs: &BTreeMap<u64, Vec<Version>>,
         differences: &mut Differences,
     ) -> Result<(), Status> {
-        if self.terms.surplus == Surplus::Kept {
+        if self.params.surplus == Surplus::Kept {
             return Ok(());
         }
 
@@ -554,7 +569,7 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// Fetches the pending ranges, and then sends or drops the surplus as the terms say.
+    /// Fetches the pending ranges, and then sends or drops the surplus as the parameters say.
     async fn move_all(&self, name: &str, differences: &mut Differences) -> Result<(), Status> {
         let fetch = take(&mut differences.fetch);
         let mut surplus = take(&mut differences.surplus);
@@ -562,31 +577,31 @@ impl<'a> Exchange<'a> {
             self.transfer.fetch(name, ranges).await?;
         }
 
-        // The floor does not apply to own writes that were never handed over.
+        // The watermark does not apply to own writes that were never handed over.
         let state = self.replica.standing.state();
         let is_unsettled =
-            |entry: &Entry| state.keepers().is_unsettled(state.own_id(), entry.version);
+            |entry: &Entry| state.participants().is_unsettled(state.own_id(), entry.version);
 
-        match self.terms.surplus {
+        match self.params.surplus {
             Surplus::Kept => {}
-            Surplus::Sent(floor) => {
-                surplus.retain(|entry| entry.version.stamp > floor || is_unsettled(entry));
+            Surplus::Sent(watermark) => {
+                surplus.retain(|entry| entry.version.stamp > watermark || is_unsettled(entry));
                 for entries in surplus.chunks(BATCH_MAX) {
                     let keys = entries.iter().map(|entry| entry.key.clone()).collect();
                     self.transfer.push(name, keys).await?;
                 }
             }
-            Surplus::Dropped(floor) => {
+            Surplus::Dropped(watermark) => {
                 // Tombstones stay, because they cannot revive a deleted key.
                 surplus.retain(|entry| !entry.is_tombstone && !is_unsettled(entry));
                 let documents = surplus.into_iter().map(|entry| (entry.key, entry.version));
 
                 // Only the documents that were not handed over count as lost.
-                let handed_over_at = state.keeping.handed_over_at;
+                let handed_over_at = state.registry.handed_over_at;
                 let (older, newer) =
                     documents.partition(|(_, version)| version.stamp <= handed_over_at);
-                self.replica.cleanse(name, older, floor).await?;
-                let lost = self.replica.cleanse(name, newer, floor).await?;
+                self.replica.drop_zombies(name, older, watermark).await?;
+                let lost = self.replica.drop_zombies(name, newer, watermark).await?;
                 self.lost.fetch_add(lost, Relaxed);
             }
         }

@@ -11,14 +11,14 @@ use chinwag::protocol::time::{Instant, nanos};
 use chinwag::{Event, Member, NodeId, Watch};
 use futures_lite::future::or;
 
+use super::discovery::LOOK_AGAIN;
 use super::exchange::{Exchange, Purpose, is_unfinished};
 use super::shared::Shared;
-use super::survey::LOOK_AGAIN;
 use crate::model::limits::EXCHANGES_MAX;
 use crate::model::lock;
 use crate::replica::{Failure, members};
-use crate::roster::badge::Phase;
-use crate::roster::census::{Census, Peer};
+use crate::roster::replica_set::{LivePeer, ReplicaSet};
+use crate::roster::summary::Phase;
 
 /// The task that starts exchanges (full comparisons): periodically with a random peer, and promptly
 /// with a peer that has joined, returned or missed a write.
@@ -99,7 +99,7 @@ impl Exchanger {
         let node = self.shared.replica.node()?;
         lock(&self.running).insert(peer);
         let under_way =
-            UnderWay { peer, running: self.running.clone(), shared: self.shared.clone() };
+            ExchangeGuard { peer, running: self.running.clone(), shared: self.shared.clone() };
         node.spawn(under_way.run());
         Ok(())
     }
@@ -177,23 +177,23 @@ impl Exchanger {
         let now = replica.runtime().now().mono;
         let mut held = lock(&self.running).clone();
         held.extend(lock(&self.shared.setbacks).paused(now));
-        if replica.standing.badge().phase == Phase::Ready {
+        if replica.standing.summary().phase == Phase::Ready {
             return held;
         }
 
         let sick = self.shared.sick_peers();
-        let far = |census: &Census<'_>| {
-            let is_near = |peer: &Peer<'_>| peer.data_center == census.data_center;
-            let is_busy = |id| held.contains(&id) || self.shared.spread.is_rung(id);
-            let mut healthy = census.voting_peers().filter(|peer| !sick.contains(&peer.id));
+        let far = |replicas: &ReplicaSet<'_>| {
+            let is_near = |peer: &LivePeer<'_>| peer.data_center == replicas.data_center;
+            let is_busy = |id| held.contains(&id) || self.shared.spread.is_requested(id);
+            let mut healthy = replicas.voting_peers().filter(|peer| !sick.contains(&peer.id));
             if !healthy.any(|peer| is_near(peer) && is_busy(peer.id)) {
                 return Vec::new();
             }
 
-            let far = census.peers.iter().filter(|peer| !is_near(peer));
+            let far = replicas.peers.iter().filter(|peer| !is_near(peer));
             far.map(|peer| peer.id).collect::<Vec<_>>()
         };
-        let far = replica.standing.census(far).unwrap_or_default();
+        let far = replica.standing.replicas(far).unwrap_or_default();
         held.extend(far);
         held
     }
@@ -245,7 +245,7 @@ impl Exchanger {
             _ => {}
         }
 
-        self.shared.replica.standing.stir();
+        self.shared.replica.standing.notify_change();
         self.shared.replica.node().map(drop)
     }
 
@@ -292,13 +292,13 @@ impl Drop for Exchanger {
 
 /// A guard for a running exchange. When dropped, even by a panic, it removes `peer` from `running`
 /// and wakes the task that starts exchanges.
-struct UnderWay {
+struct ExchangeGuard {
     peer: NodeId,
     running: Arc<Mutex<BTreeSet<NodeId>>>,
     shared: Arc<Shared>,
 }
 
-impl UnderWay {
+impl ExchangeGuard {
     /// Runs the exchange. If a failure needs a pause, waits it out and wakes the `Exchanger`.
     async fn run(self) {
         let shared = self.shared.clone();
@@ -330,7 +330,7 @@ impl UnderWay {
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for ExchangeGuard {
     fn drop(&mut self) {
         lock(&self.running).remove(&self.peer);
         // A slot is free now, so a requested exchange can start.

@@ -63,7 +63,7 @@ pub(crate) struct Gathered<T> {
 type Asking<'a, T> = Pin<Box<dyn Future<Output = Result<T, Status>> + Send + 'a>>;
 
 /// A request in flight to one replica.
-struct Open<'a, T> {
+struct OpenRequest<'a, T> {
     node: NodeId,
     group: usize,
     /// The end of the wait for a remote replica.
@@ -78,7 +78,7 @@ struct Gathering<'a, T, F> {
     ask: F,
     /// The replicas not asked yet, in the quota's order, each with its group's index.
     left: Vec<(NodeId, usize)>,
-    open: Vec<Open<'a, T>>,
+    open: Vec<OpenRequest<'a, T>>,
     have: Vec<usize>,
     answers: Vec<(NodeId, T)>,
     failures: Vec<(NodeId, Status)>,
@@ -106,13 +106,13 @@ where
 
         let members = self.local.members();
         let mut counts = BTreeMap::new();
-        let mut is_among_next_of_site = |node| {
+        let mut is_among_next_of_dc = |node| {
             let taken = counts.entry(members.get(node).map(Member::data_center)).or_insert(0);
             *taken += 1;
             *taken <= count
         };
         let next =
-            self.left.extract_if(.., |(node, of)| *of == group && is_among_next_of_site(*node));
+            self.left.extract_if(.., |(node, of)| *of == group && is_among_next_of_dc(*node));
         for (node, _) in Vec::from_iter(next) {
             self.request(node, group);
         }
@@ -120,7 +120,8 @@ where
 
     fn request(&mut self, node: NodeId, group: usize) {
         let awaited_until = self.waits.for_remote(node).map(|wait| self.local.now().mono + wait);
-        self.open.push(Open { node, group, awaited_until, asking: Box::pin((self.ask)(node)) });
+        let asking = Box::pin((self.ask)(node));
+        self.open.push(OpenRequest { node, group, awaited_until, asking });
     }
 
     /// Returns how many more successful answers `group` needs.
@@ -150,7 +151,7 @@ where
                 continue;
             };
 
-            let Open { node, group, .. } = self.open.remove(at);
+            let OpenRequest { node, group, .. } = self.open.remove(at);
             match result {
                 Ok(answer) => {
                     self.answers.push((node, answer));

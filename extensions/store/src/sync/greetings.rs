@@ -1,5 +1,5 @@
-//! [`Greetings`]: before a joining replica asks for a seat, it finds out which voters of its data
-//! centre answer (PROTOCOL.md §6.8.5).
+//! [`Greetings`]: before a joining replica asks to be added to the roster, it finds out which
+//! voters of its data centre answer (PROTOCOL.md §6.8.5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use super::peers;
 use super::shared::Shared;
 use crate::replica::Failure;
-use crate::roster::census::Census;
+use crate::roster::replica_set::ReplicaSet;
 
 #[derive(Default)]
 pub(super) struct Greetings {
@@ -23,14 +23,14 @@ pub(super) struct Greetings {
 impl Greetings {
     /// Greets the local voters, and returns whether the replica may propose its own addition.
     ///
-    /// A seat raises the quorum, so the voters that answer must be enough to let the replica vote.
-    /// A silent voter may be dead, and should then be replaced. So it must first have stayed a live
-    /// member for longer than a dead one could.
-    pub(super) async fn allows_seat(&mut self, shared: &Shared) -> Result<bool, Failure> {
+    /// An addition raises the quorum, so the voters that answer must be enough to let the replica
+    /// vote. A silent voter may be dead, and should then be replaced. So it must first have stayed
+    /// a live member for longer than a dead one could.
+    pub(super) async fn allows_addition(&mut self, shared: &Shared) -> Result<bool, Failure> {
         let replica = &shared.replica;
         let now = replica.runtime().now().mono;
         let silence_max = replica.node()?.pause_forgiven().saturating_mul(2);
-        let mut lacking = replica.standing.census(local_voters)?;
+        let mut lacking = replica.standing.replicas(local_voters)?;
         self.silent_since.retain(|id, _| lacking.contains(id));
 
         let until = now + shared.config.timeout;
@@ -45,7 +45,7 @@ impl Greetings {
             let may_be_dead =
                 self.silent_since.values().any(|since| now.since(*since) < silence_max);
             if !may_be_dead && shared.readiness.could_vote_without(&lacking)? {
-                if let Some(mark) = replica.standing.census(|census| census.vetting_mark())? {
+                if let Some(mark) = replica.standing.replicas(|replicas| replicas.vetting_mark())? {
                     replica.standing.save_vetting(mark).await?;
                 }
                 return Ok(true);
@@ -69,7 +69,7 @@ impl Greetings {
 }
 
 /// Returns the other live voters of the local data centre.
-fn local_voters(census: &Census<'_>) -> BTreeSet<NodeId> {
-    let local = census.voting_peers().filter(|peer| peer.data_center == census.data_center);
+fn local_voters(replicas: &ReplicaSet<'_>) -> BTreeSet<NodeId> {
+    let local = replicas.voting_peers().filter(|peer| peer.data_center == replicas.data_center);
     local.map(|peer| peer.id).collect()
 }

@@ -11,9 +11,9 @@ use crate::model::stats::Stats;
 use crate::replica::{Failure, Replica, members};
 
 /// The name of a counter, its help, and its field.
-type Counted = (&'static str, &'static str, fn(&Stats) -> u64);
+type CounterField = (&'static str, &'static str, fn(&Stats) -> u64);
 
-const COUNTERS: [Counted; 8] = [
+const COUNTERS: [CounterField; 8] = [
     ("chinwag_store_written_total", "Keys written through this node.", |stats| stats.written),
     ("chinwag_store_shed_total", "Documents left to exchanges by a full queue.", |stats| {
         stats.shed
@@ -66,10 +66,10 @@ pub(crate) fn export(replica: Arc<Replica>, node: &Node) -> impl Future<Output =
 fn measure(replica: &Replica) -> Result<[u64; GAUGES.len()], Failure> {
     let (documents, tombstones) = replica.documents.held();
     let failed = members::failed(&replica.node()?);
-    let [voters, missing, pending] = replica.standing.census(|census| {
-        let voters = census.roster().voters();
-        let failed = failed.iter().filter(|id| voters.contains_key(id)).count();
-        [voters.len(), census.missing().len() + failed, census.pending_hand_overs().len()]
+    let [voters, missing, pending] = replica.standing.replicas(|replicas| {
+        let roster = replicas.roster();
+        let failed = failed.iter().filter(|id| roster.lists(**id)).count();
+        [roster.size(), replicas.missing().len() + failed, replicas.pending_hand_overs().len()]
             .map(|count| count as u64)
     })?;
     let age = replica.tombstone_age().as_secs();
@@ -86,9 +86,8 @@ impl Replica {
         let Some(stamp) = self.documents.keyspaces().iter().filter_map(oldest).min() else {
             return Duration::ZERO;
         };
-        Duration::from_nanos(
-            self.runtime().now().wall.as_nanos().saturating_sub(stamp.wall().as_nanos()),
-        )
+        let now = self.runtime().now().wall;
+        Duration::from_nanos(now.as_nanos().saturating_sub(stamp.wall().as_nanos()))
     }
 
     /// Returns the time since the last moment at which a healthy store purges its oldest tombstone.

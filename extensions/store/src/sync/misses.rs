@@ -14,13 +14,13 @@ use chinwag::protocol::time::Instant;
 const SMALL_LEN: usize = 8 << 10;
 
 pub(crate) struct Misses {
-    streaks: BTreeMap<NodeId, Streak>,
+    streaks: BTreeMap<NodeId, MissStreak>,
     /// The store's `timeout`.
     timeout: Duration,
 }
 
 /// The writes in a row that one replica has not confirmed in time.
-struct Streak {
+struct MissStreak {
     since: Instant,
     latest: Sign,
     /// The end of the latest write.
@@ -51,9 +51,9 @@ impl Misses {
 
     /// Records that a write of `len` bytes has waited for `peer` in vain, for the time `wait`.
     pub(super) fn note_miss(&mut self, peer: NodeId, now: Instant, wait: Duration, len: usize) {
-        let streak = self.streaks.entry(peer).or_insert(Streak::new(now));
+        let streak = self.streaks.entry(peer).or_insert(MissStreak::new(now));
         if matches!(streak.latest, Sign::Answered(time) if time <= wait) {
-            *streak = Streak::new(now);
+            *streak = MissStreak::new(now);
         }
 
         streak.latest = Sign::Missed;
@@ -119,7 +119,7 @@ impl Misses {
     }
 }
 
-impl Streak {
+impl MissStreak {
     const fn new(now: Instant) -> Self {
         Self {
             since: now,

@@ -25,20 +25,20 @@ pub(super) fn answer_time_max(replica: &Replica, peer: NodeId) -> Duration {
 }
 
 /// Returns the members of `topology`: the local ones, and then each other data centre by its round
-/// trip. `turn` rotates the members of each data centre, to spread the load.
-pub(super) fn by_distance(topology: &Topology, turn: usize) -> Vec<NodeId> {
-    let mut sites: Vec<_> = topology.data_centers().collect();
-    sites.sort_by_key(|(name, _)| {
+/// trip. `rotation` rotates the members of each data centre, to spread the load.
+pub(super) fn by_distance(topology: &Topology, rotation: usize) -> Vec<NodeId> {
+    let mut dcs: Vec<_> = topology.data_centers().collect();
+    dcs.sort_by_key(|(name, _)| {
         let is_remote = *name != topology.local_data_center();
         (is_remote, topology.data_center_rtt(name).unwrap_or(Duration::MAX))
     });
 
     let mut order = Vec::with_capacity(topology.len());
-    for (_, members) in sites {
+    for (_, members) in dcs {
         let start = order.len();
         let count = members.len();
         order.extend(members);
-        order[start..].rotate_left(turn % count.max(1));
+        order[start..].rotate_left(rotation % count.max(1));
     }
     order
 }

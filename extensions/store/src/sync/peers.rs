@@ -16,10 +16,10 @@ use super::evidence::{self, RequestId};
 use super::service::StoreService;
 use crate::model::limits::ROSTER_MAX;
 use crate::replica::Replica;
-use crate::replica::wire::{Agree, MergeKeepers, Motion, Roots, Vote};
+use crate::replica::wire::{Agree, MergeRecords, Motion, Roots, Vote};
 use crate::roster::Roster;
-use crate::roster::badge::{self, Badge};
-use crate::roster::ledger::{self, Statement};
+use crate::roster::ledger::{self, PeerLedger};
+use crate::roster::summary::{self, ReplicaSummary};
 
 /// The error message with which a replica refuses a caller that it does not know as a replica.
 pub(crate) const NOT_A_REPLICA: &str = "the caller is not a replica in the membership of this node";
@@ -32,23 +32,19 @@ pub(crate) fn client(node: &Node, peer: NodeId, until: Instant) -> Client<StoreS
     node.client(peer).without_timeout().until(until)
 }
 
-/// Sends `message` to a replica, with `badge` (the local phase and roster id) in a header. The
-/// badge must have been taken before the message's documents were read.
+/// Sends `message` to a replica, with `summary` (the local phase and roster id) in a header. The
+/// summary must have been taken before the message's documents were read.
 pub(crate) async fn send<M>(
     client: &Client<StoreService>,
     message: &M,
-    badge: Badge,
+    summary: ReplicaSummary,
 ) -> Result<Reply<M>, Status>
 where
     M: Message,
     StoreService: Handler<M>,
 {
-    client
-        .request::<M>(message)
-        .header(badge::HEADER, &badge.to_header())
-        .map_err(unsent)?
-        .send()
-        .await
+    let request = client.request::<M>(message);
+    request.header(summary::HEADER, &summary.to_header()).map_err(unsent)?.send().await
 }
 
 /// Calls `ask`, and retries while the peer refuses with `NOT_A_REPLICA`: gossip may not have told
@@ -85,31 +81,34 @@ where
 pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
     // Keep only the client, so that waiting for the reply does not keep the node alive.
     let client = client(&replica.node()?, peer, until);
-    let (_, _, badge) = until_admitted(replica, || ask_roots(replica, &client)).await?;
-    if replica.standing.state().agrees(&badge) { Ok(()) } else { greet(replica, peer, until).await }
+    let (_, _, summary) = until_admitted(replica, || ask_roots(replica, &client)).await?;
+    if replica.standing.state().agrees(&summary) {
+        return Ok(());
+    }
+    greet(replica, peer, until).await
 }
 
 /// Sends the local ledger (record of replicas and purges) to a peer in a `Roots` request, and
 /// records the peer's ledger. Returns the reply with the peer's root hashes, the validated ledger,
-/// and the peer's badge (its phase and roster id).
+/// and the peer's summary (its phase and roster id).
 pub(crate) async fn ask_roots(
     replica: &Replica,
     client: &Client<StoreService>,
-) -> Result<(Reply<Roots>, Arc<Statement>, Badge), Status> {
-    let badge = replica.standing.badge().to_header();
-    let (roster, header) = replica.standing.statement()?;
-    let roots = Roots { roster };
+) -> Result<(Reply<Roots>, Arc<PeerLedger>, ReplicaSummary), Status> {
+    let summary = replica.standing.summary().to_header();
+    let (ledger, header) = replica.standing.ledger()?;
+    let roots = Roots { ledger };
     let request =
         client.request::<Roots>(&roots).header(ledger::HEADER, &header).map_err(unsent)?;
-    let request = request.header(badge::HEADER, &badge).map_err(unsent)?;
+    let request = request.header(summary::HEADER, &summary).map_err(unsent)?;
 
     let begun = replica.runtime().now().mono;
     let reply = request.send().await?;
     replica.standing.note_round_trip(client.peer(), replica.runtime().now().mono.since(begun));
 
-    let (statement, badge) =
-        replica.handle_ledger(client.peer(), &reply.body.roster, &reply.headers).await?;
-    Ok((reply, statement, badge))
+    let (ledger, summary) =
+        replica.handle_ledger(client.peer(), &reply.body.ledger, &reply.headers).await?;
+    Ok((reply, ledger, summary))
 }
 
 /// Exchanges rosters with `peer`, so that both adopt the newer one. `until` is the deadline.
@@ -119,32 +118,32 @@ pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Re
 }
 
 /// Sends `roster` and the Paxos request `motion` to `peer`, and adopts the peer's roster if it is
-/// newer. Both also merge their keepers. Returns the peer's vote and badge.
+/// newer. Both also merge their participants. Returns the peer's vote and summary.
 pub(crate) async fn agree(
     replica: &Replica,
     peer: NodeId,
     roster: &Roster,
     (motion, request): (&Motion, RequestId),
     until: Instant,
-) -> Result<(Vote, Badge), Status> {
+) -> Result<(Vote, ReplicaSummary), Status> {
     let client = client(&replica.node()?, peer, until);
-    let message = Agree { roster: roster.to_claim(), motion: motion.into() };
+    let message = Agree { roster: roster.to_raw(), motion: motion.into() };
     let ask = || async {
         let call = client.request::<Agree>(&message);
         let call = call.header(evidence::HEADER, &request.0.to_le_bytes()).map_err(unsent)?;
-        let badge = replica.standing.badge().to_header();
-        call.header(badge::HEADER, &badge).map_err(unsent)?.send().await
+        let summary = replica.standing.summary().to_header();
+        call.header(summary::HEADER, &summary).map_err(unsent)?.send().await
     };
     let reply = until_admitted(replica, ask).await?;
 
     let (theirs, vote) = replica.checked(reply.body.check())?;
-    let badge = replica.checked(Badge::of(&reply.headers))?;
+    let summary = replica.checked(ReplicaSummary::of(&reply.headers))?;
 
     replica.adopt(&theirs).await?;
-    let latest = if replica.standing.state().shares_keepers(&badge) {
-        badge
+    let latest = if replica.standing.state().shares_participants(&summary) {
+        summary
     } else {
-        merge_keepers(replica, &client).await?
+        merge_records(replica, &client).await?
     };
     replica.standing.hear(peer, latest, None)?;
 
@@ -157,23 +156,27 @@ pub(crate) async fn agree(
             .collect();
         let noted = replica.amend(|state| {
             for (id, since) in away {
-                if let Some(absence) = state.agreement.away.get_mut(&id) {
-                    absence.since = absence.since.min(since);
+                if let Some(known) = state.agreement.away.get_mut(&id) {
+                    known.since = known.since.min(since);
                 }
             }
         });
         noted.await?;
     }
-    Ok((vote, badge))
+    Ok((vote, summary))
 }
 
-/// Merges the local list of keepers with a peer's, on both sides. Returns the peer's new badge.
-async fn merge_keepers(replica: &Replica, client: &Client<StoreService>) -> Result<Badge, Status> {
-    let message = MergeKeepers { keepers: replica.standing.state().keepers().to_claim() };
-    let reply = client.request::<MergeKeepers>(&message).send().await?;
+/// Merges the local list of participants with a peer's, on both sides. Returns the peer's new
+/// summary.
+async fn merge_records(
+    replica: &Replica,
+    client: &Client<StoreService>,
+) -> Result<ReplicaSummary, Status> {
+    let message = MergeRecords { participants: replica.standing.state().participants().to_raw() };
+    let reply = client.request::<MergeRecords>(&message).send().await?;
     let theirs = replica.checked(reply.body.check())?;
-    replica.review_after(|state| state.handle_keepers(theirs.records().collect())).await?;
-    replica.checked(Badge::of(&reply.headers))
+    replica.review_after(|state| state.handle_records(theirs.records().collect())).await?;
+    replica.checked(ReplicaSummary::of(&reply.headers))
 }
 
 /// Converts a failure to add a header into an `Internal` status.

@@ -19,10 +19,10 @@ use super::shared::{Shared, UPKEEP_EVERY};
 use super::{acceptor, peers};
 use crate::replica::Failure;
 use crate::replica::wire::{Motion, Vote};
-use crate::roster::census::Census;
 use crate::roster::changes::Intent;
-use crate::roster::state::State;
-use crate::roster::{Change, Origin, Roster, RosterId};
+use crate::roster::replica_set::ReplicaSet;
+use crate::roster::state::SavedState;
+use crate::roster::{Lineage, Roster, RosterChange, RosterId};
 
 /// The upper bound of the random back-off after the first failed ballot. It doubles with each
 /// further failure. Twice the duration of the ballot is added to it.
@@ -48,7 +48,7 @@ pub(crate) struct Proposer {
     ballot: u64,
     failures: u32,
     /// The change that was due at the last step, and the number of the user's commands by then.
-    due: Option<(Change, u64)>,
+    due: Option<(RosterChange, u64)>,
     /// The id under which `due` is requested of the voters.
     request: RequestId,
     /// The time at which the replica began its delay before creating a first roster.
@@ -74,17 +74,17 @@ impl Proposer {
     /// Creates the roster and proposes changes to it as they become due, until the store is closed.
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         let shared = self.shared.clone();
-        shared.survey.ask().await?;
+        shared.discovery.ask().await?;
 
         loop {
-            let stirred = shared.replica.standing.stirred();
+            let changed = shared.replica.standing.changed();
             let next = match self.step().await {
                 Ok(next) => next,
                 Err(Failure::Storage(_)) => Some(shared.replica.node()?.now().mono + UPKEEP_EVERY),
                 Err(closed) => return Err(closed),
             };
             if let Some(until) = next {
-                shared.pause(stirred, until).await?;
+                shared.pause(changed, until).await?;
             }
         }
     }
@@ -99,7 +99,7 @@ impl Proposer {
         let idle = Some(now.mono + UPKEEP_EVERY);
 
         // The node cannot tell which voters are absent before it has found the cluster.
-        if intent == Intent::Stay && !shared.survey.has_found_cluster()? {
+        if intent == Intent::Stay && !shared.discovery.has_found_cluster()? {
             return Ok(idle);
         }
         // The replica could not save a chosen roster, and would repeat its ballot without end.
@@ -107,16 +107,16 @@ impl Proposer {
             return Ok(idle);
         }
 
-        if replica.standing.state().is_seated() {
+        if replica.standing.state().is_in_roster() {
             self.greetings = Greetings::default();
         }
 
-        let drawn = Origin::drawn(self.rng.next_u64());
-        let (under, proposal, may_found) = replica.standing.census(|census| {
-            let has_copied = !shared.readiness.compared(census.state).is_empty();
-            let change = census.change(intent, now.wall, has_copied);
-            let proposal = change.map(|change| (change.clone(), census.proposal(change, drawn)));
-            (census.roster().id(), proposal, census.founding(drawn).is_some())
+        let drawn = Lineage::drawn(self.rng.next_u64());
+        let (under, proposal, may_found) = replica.standing.replicas(|replicas| {
+            let has_copied = !shared.readiness.compared(replicas.state).is_empty();
+            let change = replicas.change(intent, now.wall, has_copied);
+            let proposal = change.map(|change| (change.clone(), replicas.proposal(change, drawn)));
+            (replicas.roster().id(), proposal, replicas.founding(drawn).is_some())
         })?;
 
         let due = proposal.as_ref().map(|(change, _)| (change.clone(), shared.commands()));
@@ -131,21 +131,22 @@ impl Proposer {
         }
 
         let Some((change, next)) = proposal else { return Ok(idle) };
-        let removes = if let Change::Remove(id) = change { Some(id) } else { None };
+        let removes = if let RosterChange::Remove(id) = change { Some(id) } else { None };
         if self.under != under {
             self.under = under;
             self.ballot = 0;
             self.failures = 0;
         }
 
-        // A seat raises the quorum, so a joining replica asks for one only if it could then vote.
+        // An addition raises the quorum, so a joining replica proposes its own only if it could
+        // then vote.
         let is_joining = removes.is_none() && replica.standing.is_joining();
         if is_joining && !shared.readiness.could_vote_without(&BTreeSet::new())? {
             return Ok(idle);
         }
-        let must_wait = is_joining && !self.greetings.allows_seat(&shared).await?;
+        let must_wait = is_joining && !self.greetings.allows_addition(&shared).await?;
         if is_joining && !must_wait {
-            replica.amend(State::release_unprotected_term).await?;
+            replica.amend(SavedState::deregister_legacy_session).await?;
         }
 
         let chosen = if must_wait { None } else { self.propose(removes, next).await? };
@@ -156,18 +157,18 @@ impl Proposer {
         Ok(None)
     }
 
-    /// Creates and adopts a new roster without a ballot, with the random origin `drawn`. Returns
+    /// Creates and adopts a new roster without a ballot, with the random lineage `drawn`. Returns
     /// `None` on success, or the time at which to try again if it must wait.
-    async fn found(&mut self, drawn: Origin) -> Result<Option<Instant>, Failure> {
+    async fn found(&mut self, drawn: Lineage) -> Result<Option<Instant>, Failure> {
         let replica = &self.shared.replica;
-        let survey = &self.shared.survey;
-        survey.ask().await?;
+        let discovery = &self.shared.discovery;
+        discovery.ask().await?;
         let (now, has_seeds) = {
             let node = replica.node()?;
             (node.now().mono, !node.seeds().is_empty())
         };
         let (roster, is_alone) =
-            replica.standing.census(|census| (census.founding(drawn), census.is_alone()))?;
+            replica.standing.replicas(|set| (set.founding(drawn), set.is_alone()))?;
         let Some(roster) = roster else { return Ok(Some(now + UPKEEP_EVERY)) };
 
         // A lone, unused replica creates no roster: it may be an emptied one that finds the others
@@ -180,7 +181,7 @@ impl Proposer {
         }
 
         // A seed that already has the store may answer later than one that is new.
-        if has_seeds && !is_alone && roster.id().origin != Origin::UPGRADED {
+        if has_seeds && !is_alone && !roster.is_upgraded() {
             let wait = FOUNDING_WAIT_MAX.min(self.shared.config.timeout / 4);
             let until = *self.founds_since.get_or_insert(now) + wait;
             if now < until {
@@ -188,11 +189,11 @@ impl Proposer {
             }
         }
 
-        // Founders vote at once, so they must first be keepers and hold each other's records.
+        // Founders vote at once, so they must first be participants and hold each other's records.
         let state = replica.standing.state();
-        let new = replica.standing.census(|census| census.new_peers_in(&roster))?;
+        let new = replica.standing.replicas(|replicas| replicas.new_peers_in(&roster))?;
         if state.is_new() || !new.is_empty() {
-            replica.become_keeper().await?;
+            replica.become_participant().await?;
             let motion = (&Motion::Prepare { ballot: 1, removes: None }, self.request);
             let until = now + self.shared.config.timeout;
             let invite = |id| peers::agree(replica, id, state.roster(), motion, until);
@@ -201,7 +202,7 @@ impl Proposer {
         }
 
         self.founds_since = None;
-        if replica.standing.census(|census| census.lacks_store())? {
+        if replica.standing.replicas(|replicas| replicas.lacks_store())? {
             replica.standing.note_founding();
         }
         replica.adopt(&roster).await?;
@@ -225,12 +226,10 @@ impl Proposer {
 
         // A proposal that a voter has accepted may already be chosen, so it takes precedence.
         let accepted = promises.into_iter().filter_map(|vote| vote.accepted);
-        let next = match accepted.max_by_key(|(ballot, _)| *ballot) {
-            Some((_, earlier)) => earlier,
-            None => next,
-        };
+        let latest = accepted.max_by_key(|(ballot, _)| *ballot);
+        let next = latest.map_or(next, |(_, earlier)| earlier);
 
-        let gone = self.shared.replica.standing.census(|census| census.gone())?;
+        let gone = self.shared.replica.standing.replicas(|replicas| replicas.gone())?;
         let votes = self.poll(Motion::Accept { ballot, next: next.clone(), gone }).await?;
         Ok(votes.map(|_| next))
     }
@@ -255,30 +254,30 @@ impl Proposer {
                 return Ok((id, vote.await?));
             }
 
-            let (mut vote, badge) =
+            let (mut vote, summary) =
                 peers::agree(replica, id, roster, (motion, request), until).await?;
             // A vote counts only if its sender is a voter of this very roster.
-            vote.is_granted &= badge.votes_in(roster, id);
+            vote.is_granted &= summary.votes_in(roster, id);
             Ok::<_, Status>((id, vote))
         };
-        let acceptors = replica.standing.census(|census| census.voting())?;
+        let acceptors = replica.standing.replicas(|replicas| replicas.voting())?;
         let mut asking: FuturesUnordered<_> = acceptors.into_iter().map(ask).collect();
 
         let mut granted = BTreeSet::new();
         let mut votes = Vec::new();
-        let is_departure = state.is_seated()
+        let is_departure = state.is_in_roster()
             && matches!(motion, Motion::Prepare { removes, .. } if *removes == Some(replica.me));
         loop {
             let (current, is_decided) = replica
                 .standing
-                .census(|census| (census.roster().id(), census.can_decide(&granted)))?;
+                .replicas(|replicas| (replicas.roster().id(), replicas.can_decide(&granted)))?;
             if current != self.under {
                 return Ok(None);
             }
 
             // A voter that removes itself also needs promises from a majority of the rest.
             let is_needed = is_departure
-                && !replica.standing.census(|census| census.can_do_without_me(&granted))?;
+                && !replica.standing.replicas(|replicas| replicas.can_do_without_me(&granted))?;
             if is_decided && !is_needed {
                 return Ok(Some(votes));
             }
@@ -308,8 +307,8 @@ impl Proposer {
         let pause = Duration::from_nanos(self.rng.below_u64(nanos(longest.min(PAUSE_MAX))));
 
         let under = self.under;
-        let has_moved = |census: &Census<'_>| {
-            if census.roster().id() == under { None } else { Some(()) }
+        let has_moved = |replicas: &ReplicaSet<'_>| {
+            if replicas.roster().id() == under { None } else { Some(()) }
         };
         self.shared.wait_for(now + pause, has_moved).await.map(drop)
     }

@@ -7,32 +7,32 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag::{Bytes, NodeId};
 
+use super::discovery::StoreDiscovery;
 use super::evidence::{Evidence, Tick};
-use super::survey::Survey;
 use crate::model::lock;
 use crate::replica::{Failure, Replica};
 use crate::roster::RosterId;
-use crate::roster::census::Census;
-use crate::roster::state::State;
+use crate::roster::replica_set::ReplicaSet;
+use crate::roster::state::SavedState;
 
 pub(crate) struct Readiness {
     replica: Arc<Replica>,
-    survey: Arc<Survey>,
+    discovery: Arc<StoreDiscovery>,
     evidence: Mutex<Evidence>,
-    /// The roster under which the replica has dropped the documents that were purged in its
-    /// absence, and the generation of that absence.
-    cleansed: Mutex<Option<(RosterId, u64)>>,
+    /// The roster under which the replica has dropped its zombies, and the generation of the purges
+    /// that it had missed.
+    zombies_dropped: Mutex<Option<(RosterId, u64)>>,
     /// Whether the replica is known to have copied the store.
     has_copied: AtomicBool,
 }
 
 impl Readiness {
-    pub(crate) fn new(replica: Arc<Replica>, survey: Arc<Survey>) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>, discovery: Arc<StoreDiscovery>) -> Self {
         Self {
             replica,
-            survey,
+            discovery,
             evidence: Mutex::default(),
-            cleansed: Mutex::default(),
+            zombies_dropped: Mutex::default(),
             has_copied: AtomicBool::new(false),
         }
     }
@@ -44,9 +44,9 @@ impl Readiness {
 
     /// Records that the replica has dropped its outdated documents under `roster`. Earlier
     /// exchanges no longer count, because documents that they brought may have been dropped too.
-    pub(crate) fn note_cleansed(&self, roster: RosterId, generation: u64) {
+    pub(crate) fn note_zombies_dropped(&self, roster: RosterId, generation: u64) {
         self.evidence().discard_comparisons();
-        *lock(&self.cleansed) = Some((roster, generation));
+        *lock(&self.zombies_dropped) = Some((roster, generation));
     }
 
     /// Records that the replica has copied the documents of a voter.
@@ -69,49 +69,48 @@ impl Readiness {
 
         // This answer is not kept, because a replica that is alone may yet find a store.
         self.check();
-        standing.is_ready() && standing.census(|census| census.is_alone()).unwrap_or(false)
+        standing.is_ready() && standing.is_alone()
     }
 
     /// Returns the voters with which a full exchange has completed under the roster of `state`.
-    pub(crate) fn compared(&self, state: &State) -> BTreeSet<NodeId> {
+    pub(crate) fn compared(&self, state: &SavedState) -> BTreeSet<NodeId> {
         self.evidence().compared(state.roster().id(), Tick::default())
     }
 
     /// Returns whether the replica is in the roster but still joining, and has yet to drop the
     /// documents that were purged in its absence.
-    pub(crate) fn must_cleanse(&self, state: &State) -> bool {
-        if !state.join.is_joining || !state.is_seated() {
+    pub(crate) fn must_drop_zombies(&self, state: &SavedState) -> bool {
+        if !state.join.is_joining || !state.is_in_roster() {
             return false;
         }
-        let Some((roster, generation)) = *lock(&self.cleansed) else { return true };
-        let generation = generation.max(state.ledger.cleansed);
+        let Some((roster, generation)) = *lock(&self.zombies_dropped) else { return true };
+        let generation = generation.max(state.ledger.generation);
         roster != state.roster().id() || generation < state.ledger.own.generation
     }
 
     /// Returns the live voters with which the replica still needs an exchange in order to join, to
     /// become ready, or to accept a proposed roster.
     pub(crate) fn wanted(&self) -> Vec<NodeId> {
-        let wanted = self.replica.standing.census(|census| {
-            let state = census.state;
-            let roster = census.roster().id();
+        let wanted = self.replica.standing.replicas(|replicas| {
+            let state = replicas.state;
+            let roster = replicas.roster().id();
 
             // Once a change is requested, a voter counts only the comparisons that began later.
             let asked =
                 if state.is_voting() { self.evidence().latest_request(roster) } else { None };
             let mut compared = self.evidence().compared(roster, asked.unwrap_or_default());
-            if self.must_cleanse(state) {
+            if self.must_drop_zombies(state) {
                 compared.clear();
             }
 
             let lacks = !state.is_voting()
                 || !self.replica.standing.is_ready()
-                || (asked.is_some() && !census.may_accept(&compared, &BTreeSet::new()));
+                || (asked.is_some() && !replicas.may_accept(&compared, &BTreeSet::new()));
             if !lacks {
                 return Vec::new();
             }
 
-            let ids = census.voting_peers().map(|peer| peer.id);
-            ids.filter(|id| !compared.contains(id)).collect()
+            replicas.other_voters().filter(|id| !compared.contains(id)).collect()
         });
         wanted.unwrap_or_default()
     }
@@ -120,17 +119,17 @@ impl Readiness {
     /// `lacking` cannot be repeated.
     pub(crate) fn could_vote_without(&self, lacking: &BTreeSet<NodeId>) -> Result<bool, Failure> {
         let standing = &self.replica.standing;
-        standing.census(|census| census.may_vote(&(&self.compared(census.state) - lacking)))
+        standing.replicas(|replicas| replicas.may_vote(&(&self.compared(replicas.state) - lacking)))
     }
 
     /// Returns the voters for which a replica that is not ready waits. If it has compared with all,
     /// it waits for their ballot.
     pub(crate) fn awaited(&self, sick: &BTreeSet<NodeId>) -> Result<BTreeSet<NodeId>, Failure> {
-        self.replica.standing.census(|census| {
-            let voters = census.roster().voters().keys().copied();
-            let others = BTreeSet::from_iter(voters.filter(|id| *id != census.state.me));
-            let healthy = &census.voting() - sick;
-            let finished = &self.compared(census.state) & &healthy;
+        self.replica.standing.replicas(|replicas| {
+            let voters = replicas.roster().ids();
+            let others = BTreeSet::from_iter(voters.filter(|id| *id != replicas.state.me));
+            let healthy = &replicas.voting() - sick;
+            let finished = &self.compared(replicas.state) & &healthy;
             let lacking = &others - &finished;
             if lacking.is_empty() { others } else { lacking }
         })
@@ -143,13 +142,13 @@ impl Readiness {
             return;
         }
 
-        let is_settled = self.survey.is_settled().unwrap_or_default();
-        let is_ready = |census: &Census<'_>| {
-            let has_caught_up =
-                census.has_caught_up(&self.compared(census.state)) && !census.may_be_old_copy();
-            has_caught_up || (is_settled && census.is_alone())
+        let is_settled = self.discovery.is_settled().unwrap_or_default();
+        let is_ready = |replicas: &ReplicaSet<'_>| {
+            let has_caught_up = replicas.has_caught_up(&self.compared(replicas.state))
+                && !replicas.may_be_old_copy();
+            has_caught_up || (is_settled && replicas.is_alone())
         };
-        if self.replica.standing.census(is_ready).unwrap_or_default() {
+        if self.replica.standing.replicas(is_ready).unwrap_or_default() {
             self.replica.set_ready();
         }
     }
@@ -158,18 +157,19 @@ impl Readiness {
     /// and has caught up. Then marks the replica as ready if it qualifies.
     pub(crate) async fn advance(&self, sick: &BTreeSet<NodeId>) -> Result<(), Failure> {
         let mut vetting = Bytes::new();
-        // Cleansing can still void the mark.
-        let is_cleansed = !self.must_cleanse(&self.replica.standing.state());
-        if self.replica.standing.is_joining() && is_cleansed && !sick.is_empty() {
+        // Zombie removal can still void the mark.
+        let are_zombies_dropped = !self.must_drop_zombies(&self.replica.standing.state());
+        if self.replica.standing.is_joining() && are_zombies_dropped && !sick.is_empty() {
             vetting = self.replica.standing.load_vetting().await?;
         }
 
         if self.may_vote(&self.replica.standing.state(), sick, &vetting) {
-            // The first term begins last, so that a replica which dies earlier holds back no purge.
-            self.replica.become_keeper().await?;
+            // The first session begins last, so that a replica which dies earlier holds back no
+            // purge.
+            self.replica.become_participant().await?;
             let finished = self.replica.amend(|state| {
                 // The state may have changed during the waits, so it is checked again.
-                if self.may_vote(state, sick, &vetting) && self.is_known_as_keeper(state) {
+                if self.may_vote(state, sick, &vetting) && self.is_record_spread(state) {
                     state.finish_joining();
                 }
             });
@@ -182,23 +182,23 @@ impl Readiness {
 
     /// Returns whether the replica is joining in `state`, and has done all that it needs to vote.
     /// The mark `vetting` may allow it to skip the `sick` voters.
-    fn may_vote(&self, state: &State, sick: &BTreeSet<NodeId>, vetting: &[u8]) -> bool {
-        if !state.join.is_joining || !state.is_seated() || self.must_cleanse(state) {
+    fn may_vote(&self, state: &SavedState, sick: &BTreeSet<NodeId>, vetting: &[u8]) -> bool {
+        if !state.join.is_joining || !state.is_in_roster() || self.must_drop_zombies(state) {
             return false;
         }
 
         let Ok(node) = self.replica.node() else { return false };
-        self.replica.standing.census_of(&node, state, |census| {
+        self.replica.standing.replicas_in(&node, state, |replicas| {
             let compared = self.compared(state);
-            let may_skip = census.may_vote_beside(&compared, sick) && census.is_vetted(vetting);
+            let may_skip = replicas.may_vote_beside(&compared, sick) && replicas.is_vetted(vetting);
             !compared.is_empty()
-                && (census.may_vote(&compared) || may_skip)
-                && !census.lacks_forgotten_writes(&compared)
+                && (replicas.may_vote(&compared) || may_skip)
+                && !replicas.lacks_forgotten_writes(&compared)
         })
     }
 
-    fn is_known_as_keeper(&self, state: &State) -> bool {
+    fn is_record_spread(&self, state: &SavedState) -> bool {
         let Ok(node) = self.replica.node() else { return false };
-        self.replica.standing.census_of(&node, state, |census| census.is_known_as_keeper())
+        self.replica.standing.replicas_in(&node, state, |replicas| replicas.is_record_spread())
     }
 }

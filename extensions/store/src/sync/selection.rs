@@ -21,10 +21,10 @@ use crate::model::lock;
 use crate::replica::error::TooFew;
 use crate::replica::members::is_replica;
 use crate::replica::{Failure, Replica};
-use crate::roster::badge::Badge;
-use crate::roster::census::Census;
 use crate::roster::count::{Counted, Group};
-use crate::roster::state::State;
+use crate::roster::replica_set::ReplicaSet;
+use crate::roster::state::SavedState;
+use crate::roster::summary::ReplicaSummary;
 
 /// The error message for an answer that does not count for the consistency level. A retry leaves
 /// the sender out, or uses the newer roster.
@@ -42,13 +42,13 @@ pub(crate) struct Plan {
     pub(crate) quota: Quota,
     pub(crate) counted: Counted,
     /// The state of the local replica when the plan was made.
-    pub(crate) state: Arc<State>,
+    pub(crate) state: Arc<SavedState>,
     /// The joining replicas that a read relies on too, because they bring the writes of another
     /// store (PROTOCOL.md §6.10.5). The local replica may be among them.
     pub(crate) merging: BTreeSet<NodeId>,
     /// The version of the member list from which the plan was made.
     pub(crate) view: u64,
-    /// The replicas at the end of the order that are asked only once they vote. Their seats have
+    /// The replicas at the end of the order that are asked only once they vote. Their addition has
     /// raised the quorum, so they are needed if a voter is sick.
     joining: BTreeSet<NodeId>,
     /// The replicas in other data centres, of which one should confirm a write.
@@ -168,9 +168,9 @@ impl Plan {
         peer: NodeId,
         until: Instant,
     ) -> Result<(), Status> {
-        let has_changed = |census: &Census<'_>| {
-            let is_outdated = census.roster().id() != self.state.roster().id();
-            if is_outdated || !census.is_about_to_vote(peer) { Some(()) } else { None }
+        let has_changed = |replicas: &ReplicaSet<'_>| {
+            let is_outdated = replicas.roster().id() != self.state.roster().id();
+            if is_outdated || !replicas.is_about_to_vote(peer) { Some(()) } else { None }
         };
         let changed = shared.wait_for(until, has_changed).await?;
         changed.ok_or_else(|| Status::new(Code::AppError, DOES_NOT_COUNT))
@@ -187,7 +187,7 @@ impl Plan {
         let now = replica.standing.state();
         now.roster().id() != then.roster().id()
             || now.is_voting() != then.is_voting()
-            || (!self.merging.is_empty() && now.keepers() != then.keepers())
+            || (!self.merging.is_empty() && now.participants() != then.participants())
     }
 
     /// Returns whether a retry with a new plan may succeed: this plan is outdated, or an answer was
@@ -209,31 +209,31 @@ impl Plan {
         TooFew { answered, needed, failures: gathered.failures }
     }
 
-    /// Checks by its badge that the answer of `peer` counts for the consistency level
-    /// (PROTOCOL.md §6.8.2). If it does not and the rosters differ, both replicas adopt the
-    /// newer roster before the error is returned.
+    /// Checks by its summary that the answer of `peer` counts for the consistency level
+    /// (PROTOCOL.md §6.8.2). If it does not and the rosters differ, both replicas adopt the newer
+    /// roster before the error is returned.
     pub(crate) async fn check(
         &self,
         replica: &Arc<Replica>,
-        (peer, badge): (NodeId, Badge),
+        (peer, summary): (NodeId, ReplicaSummary),
         until: Instant,
     ) -> Result<(), Status> {
         let roster = self.state.roster();
-        // Only equal lists show which keepers have missed no purge.
-        let agrees = badge.holds(roster.id())
-            && (self.merging.is_empty() || self.state.shares_keepers(&badge));
+        // Only equal lists show which participants have missed no purge.
+        let agrees = summary.holds(roster.id())
+            && (self.merging.is_empty() || self.state.shares_participants(&summary));
         let counts = match self.counted {
             Counted::Copies => true,
             Counted::Replicas => agrees,
             Counted::Voters => {
-                agrees && (badge.votes_in(roster, peer) || self.merging.contains(&peer))
+                agrees && (summary.votes_in(roster, peer) || self.merging.contains(&peer))
             }
         };
         if counts {
             return Ok(());
         }
 
-        replica.standing.hear(peer, badge, None)?;
+        replica.standing.hear(peer, summary, None)?;
         if !agrees {
             // Run in a node task: this locks the state, and the user may stop polling this future.
             let own = replica.clone();
@@ -249,7 +249,7 @@ impl Plan {
     pub(crate) async fn check_age(
         &self,
         replica: &Arc<Replica>,
-        (peer, badge): (NodeId, Badge),
+        (peer, summary): (NodeId, ReplicaSummary),
         generation: u64,
         until: Instant,
     ) -> Result<(), Status> {
@@ -260,16 +260,16 @@ impl Plan {
         let standing = &replica.standing;
         let is_starting = self.state.is_voting() && !standing.is_ready();
         let is_unheard =
-            |census: &Census<'_>| census.peer(peer).is_some_and(|peer| peer.statement().is_none());
-        if is_starting && standing.census(is_unheard)? {
+            |set: &ReplicaSet<'_>| set.peer(peer).is_some() && !set.has_ledger_of(peer);
+        if is_starting && standing.replicas(is_unheard)? {
             // Run in a node task: this locks the state, and the user may stop polling this future.
             let own = replica.clone();
             let hailed = replica.to_the_end(async move { peers::hail(&own, peer, until).await });
             Box::pin(replica.disk.unless_stalled(hailed)).await.map_err(Failure::Storage)???;
         }
 
-        let is_doubted = standing.state().accuses_starting(peer, &badge, generation)
-            || (is_starting && standing.census(|census| census.may_be_old_copy())?);
+        let is_doubted = standing.state().accuses_starting(peer, summary.phase, generation)
+            || (is_starting && standing.replicas(|replicas| replicas.may_be_old_copy())?);
         if is_doubted { Err(Status::new(Code::AppError, DOES_NOT_COUNT)) } else { Ok(()) }
     }
 }
@@ -291,7 +291,7 @@ pub(crate) struct Selection {
     /// derived from it, so the selector's rotation continues across views.
     topology: Mutex<Option<Arc<Topology>>>,
     /// The number of orders by distance so far.
-    turn: AtomicUsize,
+    rotation: AtomicUsize,
     /// The missing replicas that were last logged, kept to avoid repeating the warning.
     reported: Mutex<BTreeSet<NodeId>>,
 }
@@ -329,15 +329,15 @@ impl Selection {
         let counted = Counted::of(level);
         let is_counted_read = access == Access::Read && counted != Counted::Copies;
         let (groups, merging, mut remote, is_alone) =
-            replica.standing.census_of(node, &state, |census| {
-                let mut groups = census.groups(level);
-                let merging = if is_counted_read { census.merging() } else { BTreeSet::new() };
+            replica.standing.replicas_in(node, &state, |replicas| {
+                let mut groups = replicas.groups(level);
+                let merging = if is_counted_read { replicas.merging() } else { BTreeSet::new() };
                 if counted == Counted::Voters && !merging.is_empty() {
-                    groups.push(census.merge_group(level, &merging));
+                    groups.push(replicas.merge_group(level, &merging));
                 }
-                let remote =
-                    if access == Access::Write { census.remote_copies(level) } else { Vec::new() };
-                (groups, merging, remote, census.is_alone())
+                let is_write = access == Access::Write;
+                let remote = if is_write { replicas.remote_copies(level) } else { Vec::new() };
+                (groups, merging, remote, replicas.is_alone())
             });
 
         if is_alone && is_counted_read {
@@ -345,8 +345,7 @@ impl Selection {
         }
         if let Some(group) = groups.iter().find(|group| group.live.len() < group.needed) {
             let live = group.live.len();
-            let required = group.needed;
-            return Err(SelectError::NotEnoughNodes { live, required });
+            return Err(SelectError::NotEnoughNodes { live, required: group.needed });
         }
 
         let members = node.members();
@@ -385,29 +384,29 @@ impl Selection {
     /// Returns the replicas of `groups` in the order in which they are asked, each with the index
     /// of its group.
     fn order(&self, node: &Node, level: Consistency, groups: &[Group]) -> Vec<(NodeId, usize)> {
-        let seat_of = |id| {
+        let voter_of = |id| {
             let group = groups.iter().position(|group| group.live.contains(&id))?;
             Some((id, group))
         };
         let topology = self.topology(node);
         if topology.data_centers().len() == 1 {
             return picked_first(&topology, node, level, topology.iter())
-                .filter_map(seat_of)
+                .filter_map(voter_of)
                 .collect();
         }
 
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        let nearest = nearest::by_distance(&topology, turn).into_iter();
+        let rotation = self.rotation.fetch_add(1, Ordering::Relaxed);
+        let nearest = nearest::by_distance(&topology, rotation).into_iter();
         if node.has_selector() {
-            return picked_first(&topology, node, level, nearest).filter_map(seat_of).collect();
+            return picked_first(&topology, node, level, nearest).filter_map(voter_of).collect();
         }
-        nearest.filter_map(seat_of).collect()
+        nearest.filter_map(voter_of).collect()
     }
 
     /// Logs the absent replicas after an operation found too few replicas, unless the same list was
     /// logged last time.
     pub(crate) fn report(&self, replica: &Replica) {
-        let Ok(missing) = replica.standing.census(|census| census.awaited_absentees()) else {
+        let Ok(missing) = replica.standing.replicas(|replicas| replicas.awaited_absentees()) else {
             return;
         };
         let reported = std::mem::replace(&mut *lock(&self.reported), missing.clone());

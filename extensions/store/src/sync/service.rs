@@ -14,19 +14,19 @@ use crate::model::limits::{
 use crate::model::range::Range;
 use crate::replica::members;
 use crate::replica::wire::{
-    self, Agree, Agreed, ArchivedFreshnessClaim, AskReceipts, Compare, Compared, Confirm,
-    Confirmed, Doc, Fetch, Fetched, FreshnessClaim, Invalid, List, ListReply, MergeKeepers, Motion,
-    Named, Purge, Read, ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply,
+    self, Agree, Agreed, ArchivedRawFreshness, AskReceipts, Compare, Compared, Confirm, Confirmed,
+    Doc, Fetch, Fetched, Invalid, List, ListReply, MergeRecords, Motion, Named, Purge,
+    RawFreshness, Read, ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply,
     Scan, Scanned,
 };
 use crate::replica::writing::Sender;
 use crate::replica::{Failure, Replica};
-use crate::roster::badge::{self, Badge};
-use crate::roster::claims::Bounds;
-use crate::roster::keepers::KeepersClaim;
-use crate::roster::ledger::FLOOR_MIN;
-use crate::roster::ledger::{self, LedgerClaim};
+use crate::roster::ledger::WATERMARK_MIN;
+use crate::roster::ledger::{self, RawLedger};
 use crate::roster::old_copy::Confirmations;
+use crate::roster::participants::RawRecords;
+use crate::roster::raw::Bounds;
+use crate::roster::summary::{self, ReplicaSummary};
 use crate::storage::any::StorageError;
 use crate::sync::evidence::RequestId;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
@@ -45,7 +45,7 @@ impl Service for StoreService {
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Replicate>().add::<Read>();
         methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
-        methods.add::<Confirm>().add::<Purge>().add::<Agree>().add::<MergeKeepers>();
+        methods.add::<Confirm>().add::<Purge>().add::<Agree>().add::<MergeRecords>();
         methods.add::<AskReceipts>().add::<List>();
     }
 }
@@ -77,38 +77,38 @@ impl StoreService {
         // A guest (a caller that is not a member) can claim a member's id.
         if caller.is_guest || !is_replica(&node.members(), &caller) {
             self.replica.counters().strangers += 1;
-            self.shared.survey.note_call_of(caller.id);
+            self.shared.discovery.note_call_of(caller.id);
             return Err(Status::new(Code::AppError, NOT_A_REPLICA));
         }
         Ok(Bounds::at(node.now().wall))
     }
 
-    /// Checks the caller of a read-only request like `admit`, and sets the local badge (phase and
+    /// Checks the caller of a read-only request like `admit`, and sets the local summary (phase and
     /// roster id) on the reply before any data is read (PROTOCOL.md §6.8.2).
     fn admit_question(&self, cx: &Context) -> Result<Bounds, Status> {
         let bounds = self.admit(cx)?;
-        self.show_badge(cx)?;
+        self.attach_summary(cx)?;
         Ok(bounds)
     }
 
-    fn show_badge(&self, cx: &Context) -> Result<(), Status> {
-        let badge = self.replica.standing.badge();
-        cx.set_header(badge::HEADER, &badge.to_header()).map_err(unsent)
+    fn attach_summary(&self, cx: &Context) -> Result<(), Status> {
+        let summary = self.replica.standing.summary();
+        cx.set_header(summary::HEADER, &summary.to_header()).map_err(unsent)
     }
 
     /// Returns the local ledger in wire form for a reply, and sets the reply's headers `roster` and
     /// `store`.
-    fn state(&self, cx: &Context) -> Result<LedgerClaim, Status> {
-        self.show_badge(cx)?;
-        let (statement, header) = self.replica.standing.statement()?;
+    fn state(&self, cx: &Context) -> Result<RawLedger, Status> {
+        self.attach_summary(cx)?;
+        let (ledger, header) = self.replica.standing.ledger()?;
         cx.set_header(ledger::HEADER, &header).map_err(unsent)?;
-        Ok(statement)
+        Ok(ledger)
     }
 
-    fn sender(&self, cx: &Context, origin: &ArchivedFreshnessClaim) -> Result<Sender, Status> {
-        let origin = self.replica.checked(origin.check())?;
-        let badge = self.replica.checked(Badge::of(cx.headers()))?;
-        Ok(Sender { id: cx.caller().id, origin, badge })
+    fn sender(&self, cx: &Context, freshness: &ArchivedRawFreshness) -> Result<Sender, Status> {
+        let freshness = self.replica.checked(freshness.check())?;
+        let summary = self.replica.checked(ReplicaSummary::of(cx.headers()))?;
+        Ok(Sender { id: cx.caller().id, freshness, summary })
     }
 }
 
@@ -121,11 +121,11 @@ impl Handler<Replicate> for StoreService {
         let bounds = self.admit(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&given.keyspace))?;
         let documents = self.replica.checked(wire::documents(&given.documents, &bounds))?;
-        let sender = self.sender(cx, &given.origin)?;
+        let sender = self.sender(cx, &given.freshness)?;
         let taken = self.replica.store_from_peer(sender, keyspace, documents).await?;
-        // Take the badge after storing, so that a replica that catches up under a later roster
+        // Take the summary after storing, so that a replica that catches up under a later roster
         // finds the documents.
-        self.show_badge(cx)?;
+        self.attach_summary(cx)?;
         Ok(taken)
     }
 }
@@ -136,7 +136,7 @@ impl Handler<Read> for StoreService {
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let questions = self.replica.checked(wire::questions(&asked.keys, &bounds))?;
 
-        let origin = self.replica.standing.freshness(None)?;
+        let freshness = self.replica.standing.freshness(None)?;
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
         let held: Vec<_> = self
             .replica
@@ -159,7 +159,7 @@ impl Handler<Read> for StoreService {
         // The reply covers only the keys before the first document that did not fit.
         let answered = newer.get(got.len()).map_or(count(questions.len()), |(at, _)| *at);
         older.retain(|at| *at < answered);
-        Ok(ReadReply { origin, answered, newer: Doc::all_of(&got), older })
+        Ok(ReadReply { freshness, answered, newer: Doc::all_of(&got), older })
     }
 }
 
@@ -181,9 +181,9 @@ impl Handler<Roots> for StoreService {
     async fn handle(&self, cx: &Context, roots: View<Roots>) -> Result<RootsReply, Status> {
         self.admit(cx)?;
         let replica = &self.replica;
-        replica.handle_ledger(cx.caller().id, &roots.roster, cx.headers()).await?;
-        let roster = self.state(cx)?;
-        Ok(RootsReply { roster, roots: replica.documents.roots().into_iter().collect() })
+        replica.handle_ledger(cx.caller().id, &roots.ledger, cx.headers()).await?;
+        let ledger = self.state(cx)?;
+        Ok(RootsReply { ledger, roots: replica.documents.roots().into_iter().collect() })
     }
 }
 
@@ -206,9 +206,9 @@ impl Handler<Fetch> for StoreService {
         let after = asked.after.as_ref().map(|key| wire::key(key));
         let after = self.replica.checked(after.transpose())?;
 
-        let origin = self.replica.standing.freshness(None)?;
+        let freshness = self.replica.standing.freshness(None)?;
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
-        self.fetch(origin, keyspace, &ranges, after).await
+        self.fetch(freshness, keyspace, &ranges, after).await
     }
 }
 
@@ -217,12 +217,12 @@ impl StoreService {
     /// key `after`.
     async fn fetch(
         &self,
-        origin: FreshnessClaim,
+        freshness: RawFreshness,
         keyspace: &str,
         ranges: &[Range],
         mut after: Option<Key>,
     ) -> Result<Fetched, Status> {
-        let mut fetched = Fetched { origin, documents: Vec::new(), more: None };
+        let mut fetched = Fetched { freshness, documents: Vec::new(), more: None };
         let mut len = 0;
         for (range, at) in ranges.iter().zip(0_u32..) {
             let room = if len < BATCH_LEN_MAX { BATCH_MAX - fetched.documents.len() } else { 0 };
@@ -256,10 +256,10 @@ impl Handler<Scan> for StoreService {
         let last = asked.after.as_ref().map(|key| wire::key(key));
         let last = replica.checked(last.transpose())?;
 
-        let origin = replica.standing.freshness(None)?;
+        let freshness = replica.standing.freshness(None)?;
         let (documents, tombstones) = replica.documents.held();
         let total = (documents + tombstones) as u64;
-        let mut scanned = Scanned { origin, documents: Vec::new(), last: None, total };
+        let mut scanned = Scanned { freshness, documents: Vec::new(), last: None, total };
 
         // A new copy begins only if the caller has fewer than half as many keys as this replica.
         // Otherwise a comparison is cheaper.
@@ -309,37 +309,39 @@ impl Handler<Confirm> for StoreService {
         let bounds = self.admit_live(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
-        let sender = self.sender(cx, &asked.origin)?;
+        let sender = self.sender(cx, &asked.freshness)?;
 
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let documents =
             tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
         let taken = self.replica.store_from_peer(sender, keyspace, documents.collect()).await?;
 
-        // Refuse recent tombstones: a floor in the future would push local write timestamps there.
+        // Refuse recent tombstones: a watermark in the future would push local write timestamps
+        // there.
         let is_held = matches!(taken, ReplicateReply::Kept { .. })
             && horizon <= self.replica.purged_before()?
             && self.confirm(sender, horizon).await?;
-        let stale = if let ReplicateReply::Stale { ticket } = taken { Some(ticket) } else { None };
+        let stale = if let ReplicateReply::Stale { token } = taken { Some(token) } else { None };
 
-        // Take the turn last, so that messages with later turns reflect these tombstones.
-        let origin = self.replica.standing.freshness(None)?;
-        Ok(Confirmed { is_held, stale, origin, roster: self.state(cx)? })
+        // Take the sequence number last, so that messages with later sequence numbers reflect these
+        // tombstones.
+        let freshness = self.replica.standing.freshness(None)?;
+        Ok(Confirmed { is_held, stale, freshness, ledger: self.state(cx)? })
     }
 }
 
 impl StoreService {
-    /// Confirms a purge by raising the floor (the greatest purged timestamp) to `horizon`, and
-    /// returns whether it did. The sender `janitor` and this replica must vote in the same roster
-    /// (PROTOCOL.md §6.5.3).
-    async fn confirm(&self, janitor: Sender, horizon: Timestamp) -> Result<bool, Failure> {
-        if !janitor.badge.counts_in(self.replica.standing.state().roster(), janitor.id) {
+    /// Confirms a purge by raising the watermark (the greatest purged timestamp) to `horizon`, and
+    /// returns whether it did. The sender `coordinator` and this replica must vote in the same
+    /// roster (PROTOCOL.md §6.5.3).
+    async fn confirm(&self, coordinator: Sender, horizon: Timestamp) -> Result<bool, Failure> {
+        if !coordinator.summary.counts_in(self.replica.standing.state().roster(), coordinator.id) {
             return Ok(false);
         }
         if !horizons::reach(&self.shared, horizon).await? {
             return Ok(false);
         }
-        self.replica.confirm(&janitor.badge, horizon).await
+        self.replica.confirm(&coordinator.summary, horizon).await
     }
 }
 
@@ -353,42 +355,38 @@ impl Handler<Agree> for StoreService {
         if !matches!(motion, Motion::Greet) {
             self.admit_live(cx)?;
         }
-        let badge = replica.checked(Badge::of(cx.headers()))?;
+        let summary = replica.checked(ReplicaSummary::of(cx.headers()))?;
         let request = replica.checked(RequestId::of(cx.headers()))?;
 
         replica.adopt(&roster).await?;
-        replica.standing.hear(caller, badge, None)?;
+        replica.standing.hear(caller, summary, None)?;
         let vote = acceptor::vote(&self.shared, (caller, request), roster.id(), motion).await?;
 
-        self.show_badge(cx)?;
+        self.attach_summary(cx)?;
         let state = replica.standing.state();
         let away = state.agreement.away.iter().map(|(id, away)| (id.get(), away.since.into()));
         Ok(Agreed {
-            roster: state.roster().to_claim(),
+            roster: state.roster().to_raw(),
             is_granted: vote.is_granted,
             promised: vote.promised.into(),
-            accepted: vote.accepted.map(|(ballot, next)| (ballot.into(), next.to_claim())),
+            accepted: vote.accepted.map(|(ballot, next)| (ballot.into(), next.to_raw())),
             away: away.collect(),
         })
     }
 }
 
-impl Handler<MergeKeepers> for StoreService {
-    async fn handle(
-        &self,
-        cx: &Context,
-        given: View<MergeKeepers>,
-    ) -> Result<KeepersClaim, Status> {
+impl Handler<MergeRecords> for StoreService {
+    async fn handle(&self, cx: &Context, given: View<MergeRecords>) -> Result<RawRecords, Status> {
         self.admit(cx)?;
         let replica = self.replica.clone();
-        let theirs = self.replica.checked(given.keepers.check())?;
+        let theirs = self.replica.checked(given.participants.check())?;
         // The caller may be a leaver, which does not wait long and cannot try again.
         let merged = async move {
-            replica.review_after(|state| state.handle_keepers(theirs.records().collect())).await
+            replica.review_after(|state| state.handle_records(theirs.records().collect())).await
         };
         self.replica.to_the_end(merged).await??;
-        self.show_badge(cx)?;
-        Ok(self.replica.standing.state().keepers().to_claim())
+        self.attach_summary(cx)?;
+        Ok(self.replica.standing.state().participants().to_raw())
     }
 }
 
@@ -404,17 +402,19 @@ impl Handler<AskReceipts> for StoreService {
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
 
         // A purge may now pass this voter by. Its tombstones must then reach each replica that
-        // cleanses itself here, and that step is skipped at a floor of 0 (PROTOCOL.md §6.5.8).
-        self.replica.amend(|state| state.raise_floor(FLOOR_MIN)).await?;
+        // drops its zombies here, and that step is skipped at a watermark of 0 (PROTOCOL.md
+        // §6.5.8).
+        self.replica.amend(|state| state.raise_watermark(WATERMARK_MIN)).await?;
 
-        let reply = collector::answer(&self.replica, asked.keeper(), keyspace, &tombstones)?;
-        let is_own = asked.keeper() == self.replica.standing.state().own_id();
+        let reply = collector::answer(&self.replica, asked.replica_id(), keyspace, &tombstones)?;
+        let is_own = asked.replica_id() == self.replica.standing.state().own_id();
         if is_own && reply.as_ref().is_some_and(|reply| reply.are_held.contains(&true)) {
             self.replica.amend(|state| self.replica.count_confirmation(state)).await?;
         }
 
-        // The badge is taken last, so its list has the writer of every document that was replaced.
-        self.show_badge(cx)?;
+        // The summary is taken last, so its list has the writer of every document that was
+        // replaced.
+        self.attach_summary(cx)?;
         Ok(reply)
     }
 }
@@ -424,15 +424,15 @@ impl Handler<Purge> for StoreService {
         let bounds = self.admit_live(cx)?;
         let keyspace = self.replica.checked(wire::keyspace(&asked.keyspace))?;
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
-        let turns = self.replica.checked(wire::turns(&asked.turns))?;
+        let seqnos = self.replica.checked(wire::seqnos(&asked.seqnos))?;
 
         let state = self.replica.standing.state();
         let is_known = |node| {
             self.replica.standing.is_live(node)
                 || state.ledger.members.contains_key(&node)
-                || state.keepers().records().any(|(keeper, _)| keeper.id == node)
+                || state.participants().records().any(|(participant, _)| participant.id == node)
         };
-        if !turns.iter().all(|(node, _)| is_known(*node)) {
+        if !seqnos.iter().all(|(node, _)| is_known(*node)) {
             return Err(self.replica.refuse("a node of a turn"));
         }
 
@@ -446,7 +446,7 @@ impl Handler<Purge> for StoreService {
         if let Some(confirmations) = Confirmations::of(cx.headers()) {
             self.replica.amend(|state| state.handle_confirmations(&confirmations)).await?;
         }
-        let _count = self.replica.purge(keyspace, tombstones, turns).await?;
+        let _count = self.replica.purge(keyspace, tombstones, seqnos).await?;
         Ok(())
     }
 }

@@ -63,9 +63,7 @@ impl Setbacks {
 
     /// Returns the peers with which no exchange may begin yet.
     pub(crate) fn paused(&self, now: Instant) -> impl Iterator<Item = NodeId> {
-        self.0
-            .iter()
-            .filter(move |(_, setback)| now < setback.failed_at + setback.pause)
-            .map(|(peer, _)| *peer)
+        let paused = self.0.iter().filter(move |(_, last)| now < last.failed_at + last.pause);
+        paused.map(|(peer, _)| *peer)
     }
 }

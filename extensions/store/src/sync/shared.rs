@@ -13,20 +13,20 @@ use tokio::sync::futures::Notified;
 
 use super::clock_refresh::ClockRefresh;
 use super::cuts::Cuts;
+use super::discovery::StoreDiscovery;
 use super::exchange::Walk;
 use super::gather::Patience;
 use super::readiness::Readiness;
 use super::selection::{Access, Plan, Selection};
 use super::setbacks::Setbacks;
 use super::spread::Spread;
-use super::survey::Survey;
 use crate::model::config::Config;
 use crate::model::lock;
 use crate::replica::error::ReadError;
 use crate::replica::{Failure, Replica};
-use crate::roster::census::Census;
 use crate::roster::changes::Intent;
 use crate::roster::count::Counted;
+use crate::roster::replica_set::ReplicaSet;
 
 /// The interval at which a replica checks for changes that no event reports: to its own metadata,
 /// and expired deadlines.
@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub(super) cuts: Mutex<Cuts>,
     /// The lock that limits the replica to one transferring exchange at a time while it catches up.
     pub(crate) catching_up: tokio::sync::Mutex<()>,
-    pub(crate) survey: Arc<Survey>,
+    pub(crate) discovery: Arc<StoreDiscovery>,
     pub(crate) clock_refresh: Arc<ClockRefresh>,
     intent: Mutex<Intent>,
     /// The number of the user's commands that can change the roster.
@@ -60,16 +60,16 @@ pub(crate) struct Shared {
     /// Whether a write has needed a roster. Until then, a new, empty replica that is alone creates
     /// none.
     is_roster_wanted: AtomicBool,
-    /// The replica's latest term that a voter is known to hold, or 0.
-    announced_term: AtomicU64,
+    /// The replica's latest session that a voter is known to hold, or 0.
+    announced_session: AtomicU64,
 }
 
 impl Shared {
     pub(crate) fn new(replica: Arc<Replica>, spread: Arc<Spread>, started: Instant) -> Self {
         let config = replica.config;
-        let survey = Arc::new(Survey::new(replica.clone(), started + config.timeout));
+        let discovery = Arc::new(StoreDiscovery::new(replica.clone(), started + config.timeout));
         Self {
-            readiness: Readiness::new(replica.clone(), survey.clone()),
+            readiness: Readiness::new(replica.clone(), discovery.clone()),
             clock_refresh: Arc::new(ClockRefresh::new(replica.clone())),
             replica,
             spread,
@@ -81,12 +81,12 @@ impl Shared {
             setbacks: Mutex::default(),
             cuts: Mutex::default(),
             catching_up: tokio::sync::Mutex::default(),
-            survey,
+            discovery,
             intent: Mutex::default(),
             commands: AtomicU64::new(0),
             is_sealed: AtomicBool::new(false),
             is_roster_wanted: AtomicBool::new(false),
-            announced_term: AtomicU64::new(0),
+            announced_session: AtomicU64::new(0),
         }
     }
 
@@ -102,7 +102,7 @@ impl Shared {
     pub(crate) fn set_intent(&self, intent: Intent) {
         self.note_command();
         *lock(&self.intent) = intent;
-        self.replica.standing.stir();
+        self.replica.standing.notify_change();
     }
 
     /// Counts a command of the user. Ballots from now on rely on no earlier comparison.
@@ -127,13 +127,13 @@ impl Shared {
     }
 
     /// Returns whether purges are known to wait for this replica. That stays so for the rest of its
-    /// term, also when no voter is live any more.
-    pub(crate) fn is_announced(&self, census: &Census<'_>) -> bool {
-        let term = census.state.own_record().term;
-        if census.is_announced() {
-            self.announced_term.fetch_max(term, Ordering::Relaxed);
+    /// session, also when no voter is live any more.
+    pub(crate) fn is_announced(&self, replicas: &ReplicaSet<'_>) -> bool {
+        let session = replicas.state.own_record().session;
+        if replicas.is_announced() {
+            self.announced_session.fetch_max(session, Ordering::Relaxed);
         }
-        self.announced_term.load(Ordering::Relaxed) >= term
+        self.announced_session.load(Ordering::Relaxed) >= session
     }
 
     /// Plans which replicas a read or write at `level` asks. Shortly after the start, or while the
@@ -151,15 +151,15 @@ impl Shared {
         // The waits are boxed: they are rare, and would enlarge the future of every read and write.
         let is_unsure = counts && self.is_starting(node.now().mono) && self.is_unsure(level);
         if is_unsure {
-            let surveyed = Box::pin(replica.disk.unless_stalled(self.survey.ask())).await;
-            // The survey may have used up the time in which a lone replica founds its store.
-            if surveyed.is_ok() && access == Access::Write && self.is_alone() {
+            let discovered = Box::pin(replica.disk.unless_stalled(self.discovery.ask())).await;
+            // Discovery may have used up the time in which a lone replica founds its store.
+            if discovered.is_ok() && access == Access::Write && replica.standing.is_alone() {
                 until = node.now().mono + self.config.timeout;
             }
         }
 
         loop {
-            let stirred = replica.standing.stirred();
+            let changed = replica.standing.changed();
             let planned = self.selection.plan(replica, node, level, access);
             if planned.is_ok() && !is_unsure {
                 return planned;
@@ -170,10 +170,7 @@ impl Shared {
             let waits = match planned {
                 // A replica that has not reported yet could change the plan.
                 Ok(_) => is_starting && !replica.standing.has_heard_all(node),
-                Err(_) => {
-                    let wall = node.now().wall;
-                    is_starting || (counts && self.may_improve(wall))
-                }
+                Err(_) => is_starting || (counts && self.may_improve(node.now().wall)),
             };
             if !waits || now >= until || replica.node().is_err() {
                 if planned.is_err() {
@@ -185,9 +182,9 @@ impl Shared {
             // A new, empty replica that is alone creates its roster only once a write needs it.
             let wants_roster = access == Access::Write && planned.is_err();
             if wants_roster && !self.is_roster_wanted.swap(true, Ordering::Relaxed) {
-                replica.standing.stir();
+                replica.standing.notify_change();
             }
-            let _closed = Box::pin(self.pause(stirred, until)).await;
+            let _closed = Box::pin(self.pause(changed, until)).await;
         }
     }
 
@@ -196,25 +193,22 @@ impl Shared {
         let until = self.replica.runtime().now().mono + self.config.timeout;
 
         loop {
-            let stirred = self.replica.standing.stirred();
+            let changed = self.replica.standing.changed();
             if self.readiness.has_first_copy() {
                 return Ok(());
             }
             if self.replica.node_for_user().await?.now().mono >= until {
                 return Err(ReadError::NotCopied);
             }
-            self.pause(stirred, until).await?;
+            self.pause(changed, until).await?;
         }
     }
 
     /// Returns whether the roster is changing, or further voters are expected at the time `wall`.
     fn may_improve(&self, wall: WallTime) -> bool {
-        let may_improve = |census: &Census<'_>| census.is_in_flux() || census.expects_voters(wall);
-        self.replica.standing.census(may_improve).unwrap_or(false)
-    }
-
-    fn is_alone(&self) -> bool {
-        self.replica.standing.census(|census| census.is_alone()).unwrap_or(false)
+        let may_improve =
+            |replicas: &ReplicaSet<'_>| replicas.is_in_flux() || replicas.expects_voters(wall);
+        self.replica.standing.replicas(may_improve).unwrap_or(false)
     }
 
     /// Returns whether `level` depends on replicas that this one may not have discovered yet: for
@@ -226,36 +220,36 @@ impl Shared {
     /// Returns whether the replica started less than one `timeout` ago. In that period, operations
     /// wait for missing replicas instead of failing.
     pub(crate) fn is_starting(&self, now: Instant) -> bool {
-        now < self.survey.until
+        now < self.discovery.until
     }
 
-    /// Waits until `stirred` reports a state change, the startup period ends, or `until` is
+    /// Waits until `changed` reports a state change, the startup period ends, or `until` is
     /// reached.
-    pub(crate) async fn pause(&self, stirred: Notified<'_>, until: Instant) -> Result<(), Failure> {
+    pub(crate) async fn pause(&self, changed: Notified<'_>, until: Instant) -> Result<(), Failure> {
         let node = self.replica.node()?;
         let is_starting = self.is_starting(node.now().mono);
-        let until = if is_starting { until.min(self.survey.until) } else { until };
+        let until = if is_starting { until.min(self.discovery.until) } else { until };
         let sleep = node.sleep_until(until);
         // Drop the handle, so that waiting does not keep the node alive.
         drop(node);
-        or(stirred, sleep).await;
+        or(changed, sleep).await;
         Ok(())
     }
 
-    /// Calls `outcome` with the census (saved state and live replicas) after each change, until it
-    /// returns `Some`. Returns that value, or `None` at the deadline `until`.
+    /// Calls `outcome` with the replica set after each change, until it returns `Some`. Returns
+    /// that value, or `None` at the deadline `until`.
     pub(crate) async fn wait_for<T>(
         &self,
         until: Instant,
-        outcome: impl Fn(&Census<'_>) -> Option<T>,
+        outcome: impl Fn(&ReplicaSet<'_>) -> Option<T>,
     ) -> Result<Option<T>, Failure> {
         loop {
-            let stirred = self.replica.standing.stirred();
-            let found = self.replica.standing.census(&outcome)?;
+            let changed = self.replica.standing.changed();
+            let found = self.replica.standing.replicas(&outcome)?;
             if found.is_some() || self.replica.node()?.now().mono >= until {
                 return Ok(found);
             }
-            self.pause(stirred, until).await?;
+            self.pause(changed, until).await?;
         }
     }
 }

@@ -28,26 +28,26 @@ const BATCH_MIN: usize = 128;
 /// The background replication state: a queue of keys to send to each peer, and the peers with which
 /// an exchange (a full comparison) is requested.
 pub(crate) struct Spread {
-    queues: Mutex<BTreeMap<NodeId, Queue>>,
+    queues: Mutex<BTreeMap<NodeId, SendQueue>>,
     /// No other lock is taken while this one is held.
     misses: Mutex<Misses>,
     timeout: Duration,
     /// Wakes the task that starts exchanges. The channel holds one signal, so wake-ups coalesce.
     task_waker: Sender<()>,
-    due: Mutex<Due>,
+    due: Mutex<DuePeers>,
 }
 
 /// The peers with which an exchange is requested. They are served round-robin after `last`, because
 /// a peer whose exchange fails can be requested again at once.
 #[derive(Default)]
-struct Due {
+struct DuePeers {
     peers: BTreeSet<NodeId>,
     last: Option<NodeId>,
 }
 
 /// The keyspaces and keys waiting to be sent to one peer. Their documents are read at the time of
 /// sending. A queue exists only while a task drains it.
-type Queue = BTreeSet<(Arc<str>, Key)>;
+type SendQueue = BTreeSet<(Arc<str>, Key)>;
 
 impl Spread {
     pub(crate) fn new(timeout: Duration) -> (Self, Receiver<()>) {
@@ -127,7 +127,7 @@ impl Spread {
     }
 
     /// Returns whether an exchange with `peer` is requested and has not started yet.
-    pub(crate) fn is_rung(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_requested(&self, peer: NodeId) -> bool {
         lock(&self.due).peers.contains(&peer)
     }
 
@@ -153,7 +153,7 @@ impl Spread {
         let background = replica.disk.queue.background();
         while let Some((keyspace, keys)) = self.next_batch(peer) {
             // The keyspaces that wait now share one pause.
-            let is_last = lock(&self.queues).get(&peer).is_none_or(Queue::is_empty);
+            let is_last = lock(&self.queues).get(&peer).is_none_or(SendQueue::is_empty);
             let count = keys.len();
             let begun = replica.runtime().now().mono;
 
@@ -167,7 +167,7 @@ impl Spread {
                 }
             }
 
-            let waiting = lock(&self.queues).get(&peer).map_or(0, Queue::len);
+            let waiting = lock(&self.queues).get(&peer).map_or(0, SendQueue::len);
             if is_last && count.max(waiting) < BATCH_MIN {
                 replica.runtime().sleep_until(begun + PACE).await;
             }
@@ -200,23 +200,23 @@ impl Spread {
         background: &Background<'_>,
     ) -> Result<(), Status> {
         let mut is_again = false;
-        let mut ticket = None;
+        let mut token = None;
         let is_resend = self.misses().take_resend(peer);
         while !keys.is_empty() {
             let node = replica.node()?;
-            let origin = replica.standing.freshness(ticket)?;
-            let badge = replica.standing.badge();
+            let freshness = replica.standing.freshness(token)?;
+            let summary = replica.standing.summary();
             let part = &keys[..keys.len().min(background.batch_max())];
             let got = replica.get_some(keyspace, part).await.map_err(Failure::Storage)?;
             let documents = replica.docs(&got)?;
-            let message = Replicate { origin, keyspace: keyspace.to_owned(), documents };
+            let message = Replicate { freshness, keyspace: keyspace.to_owned(), documents };
 
             let client = node.client::<StoreService>(peer).timeout(self.timeout);
             // Drop the handle, so that waiting for the reply does not keep the node alive.
             drop(node);
 
             let begun = replica.runtime().now().mono;
-            let sent = background.timed(got.len(), peers::send(&client, &message, badge));
+            let sent = background.timed(got.len(), peers::send(&client, &message, summary));
             match *sent.await?.body {
                 ArchivedReplicateReply::Kept { .. } => {
                     if !is_resend {
@@ -228,9 +228,9 @@ impl Spread {
                     is_again = false;
                 }
                 // A purge happened meanwhile. Read the documents again, and retry once.
-                ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
+                ArchivedReplicateReply::Stale { token: ref given } if !is_again => {
                     is_again = true;
-                    ticket = Some(given.check());
+                    token = Some(given.check());
                 }
                 _ => return Err(Status::new(Code::AppError, "it was not taken")),
             }

@@ -14,7 +14,7 @@ use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::model::lock;
 use crate::replica::Failure;
-use crate::roster::state::State;
+use crate::roster::state::SavedState;
 
 /// The first delay before retrying to exchange rosters with a peer. It doubles up to
 /// [`UPKEEP_EVERY`].
@@ -28,7 +28,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     let mut has_warned = false;
     let mut horizons = Horizons::default();
     loop {
-        let stirred = replica.standing.stirred();
+        let changed = replica.standing.changed();
         replica.standing.keep_advertised();
 
         // Other replicas may only be slow to start.
@@ -44,10 +44,10 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         contact_peers(&shared, &greeting)?;
 
         let wall = replica.node()?.now().wall;
-        let resume = |state: &mut State| {
+        let resume = |state: &mut SavedState| {
             // A `retire` was cancelled after its last hand-over.
             if state.own_record().has_handed_over() && !shared.is_sealed() {
-                state.begin_term(Timestamp::at(wall));
+                state.begin_session(Timestamp::at(wall));
             }
         };
         // A failure of the storage is counted and logged, and the next round tries again.
@@ -67,7 +67,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         let _named = replica.save_cluster_name().await;
 
         let now = replica.node()?.now().mono;
-        shared.pause(stirred, now + UPKEEP_EVERY).await?;
+        shared.pause(changed, now + UPKEEP_EVERY).await?;
     }
 }
 
@@ -78,7 +78,7 @@ fn contact_peers(
     greeting: &Arc<Mutex<BTreeSet<NodeId>>>,
 ) -> Result<(), Failure> {
     let replica = &shared.replica;
-    for peer in replica.standing.census(|census| census.out_of_touch())? {
+    for peer in replica.standing.replicas(|replicas| replicas.out_of_touch())? {
         if !lock(greeting).insert(peer) {
             continue;
         }
@@ -88,7 +88,7 @@ fn contact_peers(
         replica.node()?.spawn(async move {
             let _closed = stay_in_touch(&shared, peer).await;
             lock(&greeting).remove(&peer);
-            shared.replica.standing.stir();
+            shared.replica.standing.notify_change();
         });
     }
     Ok(())
@@ -114,9 +114,7 @@ async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
     loop {
         let state = replica.standing.state();
         let until = replica.node()?.now().mono + shared.config.timeout;
-        let is_known = replica
-            .standing
-            .census(|census| census.peer(peer).is_some_and(|peer| peer.statement().is_some()))?;
+        let is_known = replica.standing.replicas(|replicas| replicas.has_ledger_of(peer))?;
         let _failed = if is_known {
             peers::greet(replica, peer, until).await
         } else {
@@ -125,10 +123,10 @@ async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
 
         // The peer's gossiped metadata may lag behind its reply.
         let until = replica.node()?.now().mono + pause;
-        let outcome = shared.wait_for(until, |census| {
-            let has_news = census.roster().id() != state.roster().id()
-                || census.state.join.is_joining != state.join.is_joining;
-            if has_news || !census.out_of_touch().contains(&peer) { Some(()) } else { None }
+        let outcome = shared.wait_for(until, |replicas| {
+            let has_news = replicas.roster().id() != state.roster().id()
+                || replicas.state.join.is_joining != state.join.is_joining;
+            if has_news || !replicas.out_of_touch().contains(&peer) { Some(()) } else { None }
         });
         if outcome.await?.is_some() {
             return Ok(());

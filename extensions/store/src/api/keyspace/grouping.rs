@@ -36,8 +36,8 @@ const _: () =
 /// The groups of all keyspaces of a store.
 #[derive(Default)]
 pub(crate) struct Groups {
-    puts: Mutex<Queue<GroupedPut, Result<Written, WriteError>>>,
-    gets: Mutex<Queue<Key, Got>>,
+    puts: Mutex<OpQueue<GroupedPut, Result<Written, WriteError>>>,
+    gets: Mutex<OpQueue<Key, Got>>,
 }
 
 /// A key, and its new value or `None` to delete it.
@@ -69,7 +69,7 @@ impl Keyspace {
     ) -> Result<Written, WriteError> {
         let is_small = put.1.as_ref().is_none_or(|value| value.len() <= GROUPED_LEN_MAX);
         let may_group = level != Consistency::None && is_small;
-        let caller = if may_group { Some(Caller::enter(&self.groups.puts)) } else { None };
+        let caller = if may_group { Some(GroupCaller::enter(&self.groups.puts)) } else { None };
 
         if caller.as_ref().is_some_and(|caller| !caller.is_alone) {
             let waiting = Arc::new(());
@@ -93,7 +93,7 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Option<Document>, ReadError> {
         let waits = level != Consistency::None || self.shared.replica.disk.has_waited();
-        let caller = if waits { Some(Caller::enter(&self.groups.gets)) } else { None };
+        let caller = if waits { Some(GroupCaller::enter(&self.groups.gets)) } else { None };
         if caller.as_ref().is_some_and(|caller| !caller.is_alone) {
             return self.read_in_group(key, level).await;
         }
@@ -175,7 +175,7 @@ impl Keyspace {
     /// of a whole group in order, or none if each operation must run alone.
     async fn in_group<O: Send + 'static, R: Send + 'static, F>(
         &self,
-        queue: fn(&Groups) -> &Mutex<Queue<O, R>>,
+        queue: fn(&Groups) -> &Mutex<OpQueue<O, R>>,
         operation: O,
         level: Consistency,
         run: fn(Self, Vec<O>, Consistency) -> F,
@@ -184,11 +184,11 @@ impl Keyspace {
         F: Future<Output = Vec<R>> + Send + 'static,
     {
         let (sender, receiver) = oneshot::channel();
-        let member = Member { operation, sender, span: Span::current() };
+        let member = GroupMember { operation, sender, span: Span::current() };
         let opened = lock(queue(&self.groups)).join(&self.name, level, member);
 
         if let Some(number) = opened {
-            let runner = Runner { keyspace: self.clone(), queue, number };
+            let runner = GroupTask { keyspace: self.clone(), queue, number };
             if let Ok(node) = self.shared.replica.node() {
                 node.spawn(runner.run(run));
             }
@@ -204,40 +204,40 @@ impl Keyspace {
 }
 
 /// The operations of the kind `O`, each of which has an outcome `R`.
-struct Queue<O, R> {
+struct OpQueue<O, R> {
     /// The number of callers that wait, in a group or not.
     callers: usize,
     /// The groups that have not begun, by their numbers.
-    open: BTreeMap<u64, Group<O, R>>,
+    open: BTreeMap<u64, OpGroup<O, R>>,
     next: u64,
 }
 
-impl<O, R> Default for Queue<O, R> {
+impl<O, R> Default for OpQueue<O, R> {
     fn default() -> Self {
         Self { callers: 0, open: BTreeMap::new(), next: 0 }
     }
 }
 
-struct Group<O, R> {
+struct OpGroup<O, R> {
     keyspace: Arc<str>,
     level: Consistency,
-    members: Vec<Member<O, R>>,
+    members: Vec<GroupMember<O, R>>,
 }
 
-struct Member<O, R> {
+struct GroupMember<O, R> {
     operation: O,
     sender: oneshot::Sender<Option<R>>,
     /// The caller's tracing span.
     span: Span,
 }
 
-impl<O, R> Queue<O, R> {
+impl<O, R> OpQueue<O, R> {
     /// Adds `member` to a group. Returns the group's number if it is new, and so needs a task.
     fn join(
         &mut self,
         keyspace: &Arc<str>,
         level: Consistency,
-        member: Member<O, R>,
+        member: GroupMember<O, R>,
     ) -> Option<u64> {
         let latest = self
             .open
@@ -250,7 +250,7 @@ impl<O, R> Queue<O, R> {
             return None;
         }
 
-        let group = Group { keyspace: keyspace.clone(), level, members: vec![member] };
+        let group = OpGroup { keyspace: keyspace.clone(), level, members: vec![member] };
         self.next += 1;
         self.open.insert(self.next, group);
         Some(self.next)
@@ -258,37 +258,37 @@ impl<O, R> Queue<O, R> {
 }
 
 /// A guard that counts one caller in its queue.
-struct Caller<'a, O, R> {
-    queue: &'a Mutex<Queue<O, R>>,
+struct GroupCaller<'a, O, R> {
+    queue: &'a Mutex<OpQueue<O, R>>,
     is_alone: bool,
 }
 
-impl<'a, O, R> Caller<'a, O, R> {
-    fn enter(queue: &'a Mutex<Queue<O, R>>) -> Self {
+impl<'a, O, R> GroupCaller<'a, O, R> {
+    fn enter(queue: &'a Mutex<OpQueue<O, R>>) -> Self {
         let callers = &mut lock(queue).callers;
         *callers += 1;
         Self { queue, is_alone: *callers == 1 }
     }
 }
 
-impl<O, R> Drop for Caller<'_, O, R> {
+impl<O, R> Drop for GroupCaller<'_, O, R> {
     fn drop(&mut self) {
         lock(self.queue).callers -= 1;
     }
 }
 
 /// The task of one group. If it is dropped because the node has ended, the group's callers fail.
-struct Runner<O, R> {
+struct GroupTask<O, R> {
     keyspace: Keyspace,
-    queue: fn(&Groups) -> &Mutex<Queue<O, R>>,
+    queue: fn(&Groups) -> &Mutex<OpQueue<O, R>>,
     number: u64,
 }
 
-impl<O, R> Runner<O, R> {
+impl<O, R> GroupTask<O, R> {
     async fn run<F: Future<Output = Vec<R>>>(self, run: fn(Keyspace, Vec<O>, Consistency) -> F) {
         // The callers that the previous group has woken get to join first.
         yield_now().await;
-        let Some(Group { level, mut members, .. }) = self.take() else { return };
+        let Some(OpGroup { level, mut members, .. }) = self.take() else { return };
 
         members.retain(|member| !member.sender.is_closed());
         let span = span_of_group(members.iter().map(|member| &member.span));
@@ -311,12 +311,12 @@ impl<O, R> Runner<O, R> {
     }
 
     /// Closes the group. A read that joined later could miss a write which ended before it began.
-    fn take(&self) -> Option<Group<O, R>> {
+    fn take(&self) -> Option<OpGroup<O, R>> {
         lock((self.queue)(&self.keyspace.groups)).open.remove(&self.number)
     }
 }
 
-impl<O, R> Drop for Runner<O, R> {
+impl<O, R> Drop for GroupTask<O, R> {
     fn drop(&mut self) {
         drop(self.take());
     }

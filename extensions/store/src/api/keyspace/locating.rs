@@ -20,7 +20,7 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, EXCHANGE_TIMEOUTS_MAX};
 use crate::replica::error::{ReadError, TooFew};
 use crate::replica::wire::{self, List};
-use crate::roster::badge::Badge;
+use crate::roster::summary::ReplicaSummary;
 use crate::sync::gather::Quota;
 use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
@@ -34,7 +34,7 @@ const STRAGGLER_WAIT: Duration = Duration::from_millis(500);
 const YOUTH: Duration = Duration::from_secs(60);
 
 /// The keys that one replica lists.
-struct Listed {
+struct KeyList {
     replica: NodeId,
     /// The keys, each with the version of its value.
     keys: Vec<(Key, Version)>,
@@ -82,7 +82,7 @@ impl Store {
                 lists => lists?,
             };
             let keys = replica.documents.versions(&keyspace.name, prefix, None, max).await?;
-            lists.push(Listed { replica: replica.me, keys, is_sick: false });
+            lists.push(KeyList { replica: replica.me, keys, is_sick: false });
 
             self.check_voter(dropped)?;
             Ok(newest(lists).take(max).collect())
@@ -130,7 +130,7 @@ impl Keyspace {
     }
 
     /// Returns the lists of other voters, which are a quorum together with the local replica.
-    async fn list_on_quorum(&self, prefix: &[u8], max: usize) -> Result<Vec<Listed>, ReadError> {
+    async fn list_on_quorum(&self, prefix: &[u8], max: usize) -> Result<Vec<KeyList>, ReadError> {
         let replica = &self.shared.replica;
         let node = replica.node_for_user().await?;
         let until = node.now().mono + self.shared.config.timeout;
@@ -155,7 +155,7 @@ impl Keyspace {
         plan: &Plan,
         (prefix, max): (&[u8], usize),
         until: Instant,
-    ) -> Result<Vec<Listed>, TooFew> {
+    ) -> Result<Vec<KeyList>, TooFew> {
         let ask = |peer| async move {
             (peer, self.list_on(node, plan, peer, (prefix, max), until).await)
         };
@@ -211,7 +211,7 @@ impl Keyspace {
         peer: NodeId,
         (prefix, max): (&[u8], usize),
         until: Instant,
-    ) -> Result<Listed, Status> {
+    ) -> Result<KeyList, Status> {
         let replica = &self.shared.replica;
         let client = peers::client(node, peer, until);
 
@@ -227,14 +227,14 @@ impl Keyspace {
             let ask = || client.request::<List>(&question).send();
             let reply = peers::until_admitted(replica, ask).await?;
 
-            let badge = replica.checked(Badge::of(&reply.headers))?;
-            plan.check(replica, (peer, badge), until).await?;
+            let summary = replica.checked(ReplicaSummary::of(&reply.headers))?;
+            plan.check(replica, (peer, summary), until).await?;
             let page = replica.checked(wire::entries(&reply.body.keys, &replica.bounds()?))?;
 
             let is_last = page.len() < page_max;
             keys.extend(page);
             if is_last || keys.len() >= max {
-                return Ok(Listed { replica: peer, keys, is_sick: reply.body.is_sick });
+                return Ok(KeyList { replica: peer, keys, is_sick: reply.body.is_sick });
             }
         }
     }
@@ -253,9 +253,9 @@ fn has_older_release(failures: &[(NodeId, Status)]) -> bool {
 }
 
 /// Returns each key of the replicas' `lists` once, in ascending order.
-fn newest(lists: Vec<Listed>) -> impl Iterator<Item = Located> {
+fn newest(lists: Vec<KeyList>) -> impl Iterator<Item = Located> {
     let mut found = BTreeMap::new();
-    for Listed { replica, keys, .. } in lists {
+    for KeyList { replica, keys, .. } in lists {
         for (key, version) in keys {
             let new = Located { key: key.clone(), version, replicas: Vec::new() };
             let located = found.entry(key).or_insert(new);

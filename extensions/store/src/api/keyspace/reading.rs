@@ -15,8 +15,8 @@ use crate::replica::disk::stall::Hung;
 use crate::replica::error::{ReadError, TooFew};
 use crate::replica::wire::{self, Named, Read, ReplicateReply};
 use crate::replica::writing::Sender;
-use crate::roster::badge::Badge;
 use crate::roster::count::Counted;
+use crate::roster::summary::ReplicaSummary;
 use crate::storage::any::StorageError;
 use crate::sync::gather::Waits;
 use crate::sync::peers;
@@ -43,7 +43,7 @@ struct Reading<'a> {
 /// One peer's result for a read: whether it had documents newer than the local ones, and those
 /// documents if they were not stored locally.
 #[derive(Default)]
-struct Answer {
+struct PeerRead {
     is_newer: bool,
     /// The peer's documents. Filled only if `Reading::is_remote` is set; otherwise they go straight
     /// into the local storage.
@@ -215,7 +215,7 @@ impl Keyspace {
 }
 
 /// Returns the newest document that `answers` have for each of `keys`.
-fn newest_documents(keys: &[Key], answers: Vec<(NodeId, Answer)>) -> Vec<Option<Document>> {
+fn newest_documents(keys: &[Key], answers: Vec<(NodeId, PeerRead)>) -> Vec<Option<Document>> {
     let mut newest = BTreeMap::<Key, Document>::new();
     for (key, document) in answers.into_iter().flat_map(|(_, answer)| answer.documents) {
         if newest.get(&key).is_none_or(|held| held.version < document.version) {
@@ -229,37 +229,37 @@ impl Reading<'_> {
     /// Requests from `peer` the documents that are newer than the local ones, and stores them
     /// locally. If `is_remote` is set, returns them instead, provided that `peer` is a voter. Keys
     /// that are older on `peer` are queued for sending to it (PROTOCOL.md §6.3.5).
-    async fn ask(&self, peer: NodeId) -> Result<Answer, Status> {
+    async fn ask(&self, peer: NodeId) -> Result<PeerRead, Status> {
         let Self { keyspace: Keyspace { shared, name, .. }, node, plan, until, asked, .. } = *self;
         let client = peers::client(node, peer, until);
         let replica = &shared.replica;
         let begun = node.now().mono;
 
         // A reply may cover only the first keys of its request, so the next request has the rest.
-        let mut answer = Answer::default();
+        let mut answer = PeerRead::default();
         let mut at = 0;
         while at < asked.len() {
             let keys = asked[at..].iter().map(|(key, version)| Named::new(key, *version)).collect();
-            let ticket = replica.documents.ticket()?;
+            let token = replica.documents.token()?;
             let question = Read { keyspace: name.to_string(), keys };
             let ask = || client.request::<Read>(&question).send();
             let reply = peers::until_admitted(replica, ask).await?;
 
-            let badge = replica.checked(Badge::of(&reply.headers))?;
+            let summary = replica.checked(ReplicaSummary::of(&reply.headers))?;
             let found = reply.body;
-            plan.check(replica, (peer, badge), until).await?;
+            plan.check(replica, (peer, summary), until).await?;
             let answered = found.answered.to_native() as usize;
             if answered == 0 {
                 return Err(replica.refuse("an answer to no key"));
             }
 
             let documents = replica.checked(wire::documents(&found.newer, &replica.bounds()?))?;
-            let origin = replica.checked(found.origin.check_answer(ticket))?;
-            plan.check_age(replica, (peer, badge), origin.cleansed, until).await?;
+            let freshness = replica.checked(found.freshness.check_answer(token))?;
+            plan.check_age(replica, (peer, summary), freshness.generation, until).await?;
             answer.is_newer |= !documents.is_empty();
             if !self.is_remote {
-                self.take(Sender { id: peer, origin, badge }, documents).await?;
-            } else if self.may_supply(peer, &badge) {
+                self.take(Sender { id: peer, freshness, summary }, documents).await?;
+            } else if self.may_supply(peer, &summary) {
                 answer.documents.extend(documents);
             }
 
@@ -277,9 +277,9 @@ impl Reading<'_> {
 
     /// Returns whether a read that ignores the local storage may use the documents of `peer`. That
     /// takes a voter, or a replica that has missed no purge (PROTOCOL.md §6.10.4).
-    fn may_supply(&self, peer: NodeId, badge: &Badge) -> bool {
+    fn may_supply(&self, peer: NodeId, summary: &ReplicaSummary) -> bool {
         let state = &self.plan.state;
-        badge.votes_in(state.roster(), peer) || state.is_intact_peer(badge)
+        summary.votes_in(state.roster(), peer) || state.is_intact_peer(summary)
     }
 
     /// Stores a peer's `documents` locally, by the deadline of the read.

@@ -16,7 +16,7 @@ use tokio::task::unconstrained;
 use super::Keyspace;
 use crate::model::key::Key;
 use crate::model::limits::BATCH_MAX;
-use crate::replica::documents::paging::Part;
+use crate::replica::documents::paging::PagePart;
 use crate::replica::documents::watchers::{Interest, ReadAhead, Subscription};
 use crate::replica::error::ReadError;
 
@@ -50,11 +50,11 @@ pub struct Watcher {
     /// are read in vain.
     page_max: usize,
     /// The step that is under way. The mutex is never locked, and makes the watcher `Sync`.
-    step: Mutex<Option<Step>>,
+    step: Mutex<Option<WatchStep>>,
 }
 
 /// The read of one or more keys, or a wait for a change, which gives `None`.
-type Step = BoxFuture<Option<Result<Part, ReadError>>>;
+type WatchStep = BoxFuture<Option<Result<PagePart, ReadError>>>;
 
 impl Keyspace {
     /// Watches the keys that begin with `prefix`, which may be empty.
@@ -191,7 +191,7 @@ impl Watcher {
 
     /// Returns the read of the `delivery`, and of a new page if the last one is used up. Without a
     /// delivery, the step waits until there may be one.
-    fn begin_step(&self) -> Step {
+    fn begin_step(&self) -> WatchStep {
         let interest = &self.subscription.interest;
         let Some(key) = &self.delivery else {
             return Box::pin(wait_for_change(interest.clone()));
@@ -210,7 +210,7 @@ impl Watcher {
     }
 
     /// Returns the update of the `delivery`, and keeps the rest of `part` as the page.
-    fn finish_read(&mut self, Part { documents, len }: Part) -> Update {
+    fn finish_read(&mut self, PagePart { documents, len }: PagePart) -> Update {
         let count = documents.len();
         let mut updates = documents.into_iter().map(|(key, document)| Update {
             key,
@@ -227,7 +227,7 @@ impl Watcher {
     }
 }
 
-async fn wait_for_change(interest: Arc<Interest>) -> Option<Result<Part, ReadError>> {
+async fn wait_for_change(interest: Arc<Interest>) -> Option<Result<PagePart, ReadError>> {
     interest.waker.notified().await;
     None
 }

@@ -20,14 +20,14 @@ use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::replica::Failure;
-use crate::replica::disk::queue::Caller;
+use crate::replica::disk::queue::CallerGuard;
 use crate::replica::documents::batch::{Batch, Callers};
 use crate::replica::error::{TooFew, WriteError};
-use crate::replica::wire::{ArchivedReplicateReply, Doc, FreshnessClaim, Replicate, Ticket};
-use crate::replica::writing::{Attempt, Kept};
-use crate::roster::badge::Badge;
-use crate::roster::census::Census;
+use crate::replica::wire::{ArchivedReplicateReply, Doc, PurgeToken, Replicate};
+use crate::replica::writing::{Kept, WriteOutcome};
 use crate::roster::count::Counted;
+use crate::roster::replica_set::ReplicaSet;
+use crate::roster::summary::ReplicaSummary;
 use crate::storage::any::StorageError;
 use crate::sync::peers;
 use crate::sync::selection::{Access, Plan};
@@ -58,13 +58,13 @@ impl Written {
 /// A guard that holds the peers that have not acknowledged a write. On drop it queues the written
 /// keys for background sending to them (PROTOCOL.md §6.3.3), whether the write has finished or
 /// its caller has stopped waiting.
-struct Rest {
+struct Unacked {
     keyspace: Keyspace,
     others: Vec<NodeId>,
     keys: Vec<Key>,
 }
 
-impl Rest {
+impl Unacked {
     fn new(keyspace: Keyspace, documents: &[(Key, Document)]) -> Self {
         let others = keyspace.shared.replica.standing.peers();
         let keys = documents.iter().map(|(key, _)| key.clone()).collect();
@@ -72,7 +72,7 @@ impl Rest {
     }
 }
 
-impl Drop for Rest {
+impl Drop for Unacked {
     fn drop(&mut self) {
         let Keyspace { shared, name, .. } = &self.keyspace;
         for &other in &self.others {
@@ -105,7 +105,9 @@ impl Keyspace {
         let batch = Batch { values, callers, keyspaces_max: self.keyspaces_max };
         let written = match self.store(node, batch, &mut caller).await {
             Ok((stored, mut rest)) => {
-                stored.sending(self, &stored.documents).finish(level, plan, &mut rest).await
+                let documents = &stored.kept.documents;
+                let write = PendingWrite { keyspace: self, stored: &stored, documents };
+                write.finish(level, plan, &mut rest).await
             }
             Err(error) => Err(error),
         };
@@ -138,7 +140,7 @@ impl Keyspace {
         let results = match self.store(node, batch, &mut caller).await {
             Ok((stored, rest)) => {
                 let mut results = self.send_each(&stored, level, plan, rest).await;
-                for at in stored.cancelled {
+                for at in stored.kept.cancelled {
                     // No caller reads this result. It keeps the others in their places.
                     results.insert(at, Err(WriteError::Closed));
                 }
@@ -157,17 +159,18 @@ impl Keyspace {
         stored: &Stored,
         level: Consistency,
         plan: Plan,
-        mut rest: Rest,
+        mut rest: Unacked,
     ) -> Vec<Result<Written, WriteError>> {
-        let count = stored.documents.len();
-        let common =
-            stored.sending(self, &stored.documents).finish(level, plan.clone(), &mut rest).await;
+        let documents = &stored.kept.documents;
+        let count = documents.len();
+        let write = PendingWrite { keyspace: self, stored, documents };
+        let common = write.finish(level, plan.clone(), &mut rest).await;
         drop(rest);
 
         let share = |(_, document): &(Key, Document)| share_of(&common, document.version);
         let may_differ = may_differ_by_key(&common, count);
         if !may_differ {
-            return stored.documents.iter().map(share).collect();
+            return documents.iter().map(share).collect();
         }
 
         // Each document is sent again alone, to get its own result. If that fails, the result of
@@ -175,10 +178,10 @@ impl Keyspace {
         let plan = &plan;
         let share = &share;
         let alone = |at: usize| async move {
-            let sending = stored.sending(self, &stored.documents[at..=at]);
-            let mut rest = Rest::new(self.clone(), &[]);
+            let sending = PendingWrite { keyspace: self, stored, documents: &documents[at..=at] };
+            let mut rest = Unacked::new(self.clone(), &[]);
             let result = sending.finish(level, plan.clone(), &mut rest).await;
-            result.or_else(|_| share(&stored.documents[at]))
+            result.or_else(|_| share(&documents[at]))
         };
         join_all((0..count).map(alone)).await
     }
@@ -189,24 +192,24 @@ impl Keyspace {
             return false;
         }
 
-        let must_wait = |census: &Census<'_>| {
+        let must_wait = |replicas: &ReplicaSet<'_>| {
             // A replica that has met no store knows no voter that it could wait for. But one whose
             // volume may be missing would lose the write when the volume returns.
-            let has_voters = plan.counted != Counted::Copies || census.has_met_store();
-            (has_voters || census.may_lack_volume()) && !self.shared.is_announced(census)
+            let has_voters = plan.counted != Counted::Copies || replicas.has_met_store();
+            (has_voters || replicas.may_lack_volume()) && !self.shared.is_announced(replicas)
         };
-        self.shared.replica.standing.census(must_wait).unwrap_or(false)
+        self.shared.replica.standing.replicas(must_wait).unwrap_or(false)
     }
 
-    /// Makes the replica a keeper, and waits until a voter knows that. Its write could otherwise
-    /// outlive the purge of a later delete (PROTOCOL.md §6.10.1).
+    /// Makes the replica a participant, and waits until a voter knows that. Its write could
+    /// otherwise outlive the purge of a later delete (PROTOCOL.md §6.10.1).
     async fn announce(&self, until: Instant) -> Result<(), WriteError> {
         let shared = &self.shared;
         let replica = self.shared.replica.clone();
-        let saved = shared.replica.to_the_end(async move { replica.become_keeper().await });
+        let saved = shared.replica.to_the_end(async move { replica.become_participant().await });
         shared.replica.disk.unless_stalled(saved).await???;
 
-        let is_announced = |census: &Census<'_>| shared.is_announced(census).then_some(());
+        let is_announced = |replicas: &ReplicaSet<'_>| shared.is_announced(replicas).then_some(());
         let announced = shared.wait_for(until, is_announced).await?;
         announced.ok_or(WriteError::Select(SelectError::NotEnoughNodes { live: 0, required: 1 }))
     }
@@ -216,15 +219,15 @@ impl Keyspace {
         &self,
         node: Node,
         mut batch: Batch,
-        caller: &mut Caller<'_>,
-    ) -> Result<(Stored, Rest), WriteError> {
+        caller: &mut CallerGuard<'_>,
+    ) -> Result<(Stored, Unacked), WriteError> {
         let begun = node.now().mono;
-        let (Kept { origin, documents, cancelled }, rest) = loop {
+        let (kept, rest) = loop {
             let keyspace = self.clone();
-            let kept = move |documents: &[_]| Rest::new(keyspace, documents);
+            let kept = move |documents: &[_]| Unacked::new(keyspace, documents);
             match self.shared.replica.write(&self.name, batch, caller, kept).await? {
-                Attempt::Stored(stored) => break stored,
-                Attempt::WrongClock(unwritten) => batch = unwritten,
+                WriteOutcome::Stored(stored) => break stored,
+                WriteOutcome::WrongClock(unwritten) => batch = unwritten,
             }
             Box::pin(self.shared.clock_refresh.check()).await?;
         };
@@ -232,63 +235,38 @@ impl Keyspace {
         let now = node.now().mono;
         let local_time = now.since(begun);
         let until = now + self.shared.config.timeout;
-        Ok((Stored { node, local_time, until, origin, documents, cancelled }, rest))
+        Ok((Stored { node, local_time, until, kept }, rest))
     }
 }
 
-/// The documents of a local write, and the other fields that a [`Sending`] needs for them.
+/// A write that is stored locally.
 struct Stored {
     node: Node,
-    local_time: Duration,
-    until: Instant,
-    origin: (FreshnessClaim, Badge),
-    documents: Vec<(Key, Document)>,
-    /// As [`Kept::cancelled`].
-    cancelled: Vec<usize>,
-}
-
-impl Stored {
-    const fn sending<'a>(
-        &'a self,
-        keyspace: &'a Keyspace,
-        documents: &'a [(Key, Document)],
-    ) -> Sending<'a> {
-        Sending {
-            keyspace,
-            node: &self.node,
-            local_time: self.local_time,
-            until: self.until,
-            origin: self.origin,
-            documents,
-        }
-    }
-}
-
-/// A write that is stored locally and is being sent to the replicas that its consistency level
-/// requires.
-struct Sending<'a> {
-    keyspace: &'a Keyspace,
-    node: &'a Node,
     /// The time that the local copy has taken.
     local_time: Duration,
     /// The deadline for the replicas' acknowledgements.
     until: Instant,
-    /// This replica's sequence number and roster status, captured before the write's versions were
-    /// chosen. Receivers use them to refuse documents that predate a purge.
-    origin: (FreshnessClaim, Badge),
+    kept: Kept,
+}
+
+/// Some `documents` of a stored write, which are being sent to the replicas that its consistency
+/// level requires.
+struct PendingWrite<'a> {
+    keyspace: &'a Keyspace,
+    stored: &'a Stored,
     documents: &'a [(Key, Document)],
 }
 
-impl Sending<'_> {
+impl PendingWrite<'_> {
     /// Sends the write until `level` is reached, and a quorum too if the replica is departing.
     async fn finish(
         &self,
         level: Consistency,
         plan: Plan,
-        rest: &mut Rest,
+        rest: &mut Unacked,
     ) -> Result<Written, WriteError> {
         let shared = &self.keyspace.shared;
-        let replica = &self.keyspace.shared.replica;
+        let replica = &shared.replica;
         let Some(version) = self.documents.last().map(|(_, document)| document.version) else {
             // No keys, so nothing to wait for.
             let version = Version { stamp: chinwag::Timestamp::default(), node: replica.me };
@@ -311,10 +289,11 @@ impl Sending<'_> {
         &self,
         level: Consistency,
         mut plan: Plan,
-        rest: &mut Rest,
+        rest: &mut Unacked,
         version: Version,
     ) -> Result<Written, WriteError> {
-        let Self { keyspace: Keyspace { shared, .. }, node, until, .. } = *self;
+        let shared = &self.keyspace.shared;
+        let Stored { ref node, until, .. } = *self.stored;
 
         // Replicas may have come and gone while the write waited for the storage.
         if plan.view != node.members().version()
@@ -344,7 +323,7 @@ impl Sending<'_> {
     async fn hand_over(
         &self,
         mut written: Written,
-        rest: &mut Rest,
+        rest: &mut Unacked,
     ) -> Result<Written, WriteError> {
         let version = written.version;
         let answered = written.replicas.len();
@@ -363,7 +342,7 @@ impl Sending<'_> {
     /// no replica.
     async fn plan(&self, level: Consistency) -> Option<Plan> {
         let shared = &self.keyspace.shared;
-        let plan = shared.plan(self.node, (level, Access::Write), self.until).await;
+        let plan = shared.plan(&self.stored.node, (level, Access::Write), self.stored.until).await;
         if shared.replica.node().is_ok() { plan.ok() } else { None }
     }
 
@@ -373,11 +352,11 @@ impl Sending<'_> {
     async fn replicate(
         &self,
         plan: &Plan,
-        rest: &mut Rest,
+        rest: &mut Unacked,
         version: Version,
     ) -> Result<Written, TooFew> {
         let shared = &self.keyspace.shared;
-        let replica = &self.keyspace.shared.replica;
+        let replica = &shared.replica;
 
         // The local copy counts only if the roster (the list of voting replicas) has not changed
         // since the plan was made.
@@ -388,9 +367,10 @@ impl Sending<'_> {
 
         let values = self.documents.iter().filter_map(|(_, document)| document.value.as_ref());
         let len = values.map(|value| value.len()).sum();
-        let waits = plan.write_waits(shared, self.node, len, self.local_time);
+        let Stored { ref node, local_time, until, .. } = *self.stored;
+        let waits = plan.write_waits(shared, node, len, local_time);
         let send = |peer| self.send(plan, peer);
-        let gathered = plan.gather(shared, self.node, &waits, self.until, send).await;
+        let gathered = plan.gather(shared, node, &waits, until, send).await;
         replica.counters().replicated += (rest.keys.len() * gathered.answers.len()) as u64;
 
         let mut replicas = vec![replica.me];
@@ -414,31 +394,32 @@ impl Sending<'_> {
     async fn send(&self, plan: &Plan, peer: NodeId) -> Result<usize, Status> {
         let Keyspace { shared, name, .. } = self.keyspace;
         let replica = &shared.replica;
-        let begun = self.node.now().mono;
-        let client = peers::client(self.node, peer, self.until);
+        let Stored { ref node, until, ref kept, .. } = *self.stored;
+        let begun = node.now().mono;
+        let client = peers::client(node, peer, until);
 
         let documents =
             self.documents.iter().map(|(key, document)| Doc::new(key, document)).collect();
-        let (origin, mut badge) = self.origin;
-        let mut message = Replicate { origin, keyspace: name.to_string(), documents };
+        let (freshness, mut summary) = kept.sent_with;
+        let mut message = Replicate { freshness, keyspace: name.to_string(), documents };
 
         let mut is_again = false;
         loop {
-            let send = || peers::send(&client, &message, badge);
+            let send = || peers::send(&client, &message, summary);
             let reply = peers::until_admitted(replica, send).await?;
-            let theirs = replica.checked(Badge::of(&reply.headers))?;
-            plan.check(replica, (peer, theirs), self.until).await?;
+            let theirs = replica.checked(ReplicaSummary::of(&reply.headers))?;
+            plan.check(replica, (peer, theirs), until).await?;
 
             match *reply.body {
                 ArchivedReplicateReply::Kept { newer } => {
-                    shared.write_patience.note(self.node.now().mono.since(begun));
+                    shared.write_patience.note(node.now().mono.since(begun));
                     let superseded = newer.to_native() as usize;
                     return Ok(superseded.min(self.documents.len()));
                 }
-                ArchivedReplicateReply::Stale { ref ticket } if !is_again => {
+                ArchivedReplicateReply::Stale { ref token } if !is_again => {
                     is_again = true;
-                    badge = replica.standing.badge();
-                    message = self.read_again(ticket.check()).await?;
+                    summary = replica.standing.summary();
+                    message = self.read_again(token.check()).await?;
                 }
                 ArchivedReplicateReply::Stale { .. } => {
                     return Err(refused("it refuses its own ticket"));
@@ -458,11 +439,11 @@ impl Sending<'_> {
 
     /// Rebuilds the message from the current local documents of the written keys, after a peer has
     /// refused it as stale. The original documents may predate a purge that this replica has
-    /// confirmed, with or without that peer. `ticket` comes from the refusal, and proves that the
+    /// confirmed, with or without that peer. `token` comes from the refusal, and proves that the
     /// documents were read after it (PROTOCOL.md §6.5.2).
-    async fn read_again(&self, ticket: Ticket) -> Result<Replicate, Status> {
+    async fn read_again(&self, token: PurgeToken) -> Result<Replicate, Status> {
         let replica = &self.keyspace.shared.replica;
-        let origin = replica.standing.freshness(Some(ticket))?;
+        let freshness = replica.standing.freshness(Some(token))?;
 
         let keys: Vec<Key> = self.documents.iter().map(|(key, _)| key.clone()).collect();
         let got = self.keyspace.read_local(keys.clone(), replica.config.timeout).await;
@@ -471,7 +452,7 @@ impl Sending<'_> {
         let held: Vec<_> = keys.into_iter().zip(got).collect();
         let keyspace = self.keyspace.name.to_string();
         let documents = Doc::all_of(&held);
-        Ok(Replicate { origin, keyspace, documents })
+        Ok(Replicate { freshness, keyspace, documents })
     }
 }
 

@@ -9,7 +9,7 @@ use chinwag::{Bytes, Consistency, Node};
 
 use super::{DELETED_KEYS, KEYS, Liar};
 use crate::model::limits::STAMP_SENT_MAX;
-use crate::roster::claims::later;
+use crate::roster::raw::later;
 use crate::{Document, Key, Keyspace, MemoryStorage, Store, StoreExtension, Version};
 
 const MOMENT: Duration = Duration::from_millis(50);
@@ -55,10 +55,10 @@ impl Honest {
             store.ready().await.expect("the node runs");
         }
 
-        // The liar takes the seat of a real replica.
+        // The liar takes the place of a real replica.
         let replaced = stores.remove(lying);
         let lying = nodes.remove(lying);
-        let storage = replaced.shared.replica.standing.badge().storage;
+        let storage = replaced.shared.replica.standing.summary().storage;
         replaced.close().await;
 
         let honest = stores.iter().map(|store| store.shared.replica.clone()).collect();

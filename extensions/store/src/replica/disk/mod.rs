@@ -1,7 +1,9 @@
 //! [`Disk`]: the replica's access to its storage, and the health of that storage.
 //!
-//! An *error* is the result of one call. Each error also puts the storage into failure, which is
-//! *reported* by failing the condition. The node is then not ready.
+//! - An *error* is the result of one call. The storage has then *failed*, which lasts, as it does
+//!   after a long [`stall`]. The node is not ready meanwhile.
+//! - A *probe* is a small write that only tests whether the storage works.
+//! - The replica is *closed* once it has given up its handle to the storage.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 //!

@@ -1,8 +1,11 @@
 //! [`WriteQueue`]: the users' writes that wait for room at the storage (PROTOCOL.md §6.1.7). They
 //! have no version yet, so one whose caller gives up costs nothing.
 //!
-//! A write's *ticket* is its number in the order of arrival, and has nothing to do with the tickets
-//! of purges. Background batches do not wait here, but take their sizes from the window.
+//! - The *window* is the number of bytes that may be at the storage at once. A write waits for a
+//!   [`Permit`], its share of the window.
+//! - A write's *ticket* is its number in the order of arrival.
+//! - A *background batch* is one of replication or of an exchange, for which no user waits. It does
+//!   not wait here, but takes its size from the window.
 //!
 //! The [`Policy`] makes all decisions. This file gives it the time, and wakes the writes.
 //!
@@ -27,29 +30,29 @@ pub(super) use window::Completion;
 
 pub(crate) struct WriteQueue {
     runtime: NodeRuntime,
-    state: Mutex<State>,
+    state: Mutex<WriteQueueState>,
 }
 
-struct State {
+struct WriteQueueState {
     policy: Policy,
     waiting: BTreeMap<Ticket, oneshot::Sender<Permit>>,
 }
 
-/// The outcome of [`Caller::enter`].
+/// The outcome of [`CallerGuard::enter`].
 pub(crate) enum Entered {
     Begun(Permit),
-    Waiting(Place),
+    Waiting(QueuePlace),
 }
 
 impl WriteQueue {
     pub(super) fn new(runtime: NodeRuntime, timeout: Duration) -> Self {
-        let state = State { policy: Policy::new(timeout), waiting: BTreeMap::new() };
+        let state = WriteQueueState { policy: Policy::new(timeout), waiting: BTreeMap::new() };
         Self { runtime, state: Mutex::new(state) }
     }
 
     /// Returns the guard of a caller that is about to write.
-    pub(crate) const fn caller(self: &Arc<Self>) -> Caller<'_> {
-        Caller { queue: self, ticket: None }
+    pub(crate) const fn caller(self: &Arc<Self>) -> CallerGuard<'_> {
+        CallerGuard { queue: self, ticket: None }
     }
 
     /// Returns the sizes for a new series of batches for which no user waits.
@@ -69,7 +72,7 @@ impl WriteQueue {
     }
 
     /// Gives their permits to the waiting writes that may begin.
-    fn admit<'a>(self: &'a Arc<Self>, mut state: MutexGuard<'a, State>) {
+    fn admit<'a>(self: &'a Arc<Self>, mut state: MutexGuard<'a, WriteQueueState>) {
         while !state.waiting.is_empty()
             && let Some(start) = state.policy.poll_start(self.now())
         {
@@ -87,12 +90,12 @@ impl WriteQueue {
 }
 
 /// A guard that tells the queue if a caller gives up, at whichever step of its write.
-pub(crate) struct Caller<'a> {
+pub(crate) struct CallerGuard<'a> {
     queue: &'a Arc<WriteQueue>,
     ticket: Option<Ticket>,
 }
 
-impl Caller<'_> {
+impl CallerGuard<'_> {
     /// Adds the caller's write, of `len` bytes. `keys` are the hashes of its keys.
     pub(crate) fn enter(&mut self, len: usize, keys: &mut dyn Iterator<Item = u64>) -> Entered {
         let queue = self.queue.clone();
@@ -112,7 +115,7 @@ impl Caller<'_> {
         // The write may be the next one, and then it has its permit already.
         match permit.try_recv() {
             Ok(permit) => Entered::Begun(permit),
-            Err(_) => Entered::Waiting(Place { queue, ticket, permit }),
+            Err(_) => Entered::Waiting(QueuePlace { queue, ticket, permit }),
         }
     }
 
@@ -122,7 +125,7 @@ impl Caller<'_> {
     }
 }
 
-impl Drop for Caller<'_> {
+impl Drop for CallerGuard<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
             let now = self.queue.now();
@@ -132,20 +135,20 @@ impl Drop for Caller<'_> {
 }
 
 /// A waiting write's place in the queue, which it loses when dropped.
-pub(crate) struct Place {
+pub(crate) struct QueuePlace {
     queue: Arc<WriteQueue>,
     ticket: Ticket,
     permit: oneshot::Receiver<Permit>,
 }
 
-impl Place {
+impl QueuePlace {
     /// Waits until the write may begin.
     pub(crate) async fn permit(mut self) -> Permit {
         (&mut self.permit).await.expect("the queue keeps the sender until it sends")
     }
 }
 
-impl Drop for Place {
+impl Drop for QueuePlace {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.state);
         // A write with a permit is no longer listed. Any other may have held up later ones.

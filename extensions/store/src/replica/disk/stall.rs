@@ -2,10 +2,10 @@
 //! §6.1.6).
 //!
 //! - A storage is *stuck* since the last time that a write completed, while other writes wait. It
-//!   counts as stalled once that has lasted too long. A long queue that moves is no stall.
+//!   is *stalled* once that has lasted too long. A long queue that moves is no stall.
 //! - A storage may complete several writes together. The time since the previous completion is
 //!   taken for their transaction.
-//! - A storage counts as slow if a write has taken `timeout`, and its transaction three quarters of
+//! - A storage is *slow* if a write has taken `timeout`, and its transaction three quarters of
 //!   `timeout`.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
@@ -40,12 +40,12 @@ pub(super) struct Writes {
 }
 
 /// A guard that lists one write in [`Writes`].
-struct Waiting<'a> {
+struct WaitingWrite<'a> {
     all: &'a Mutex<Writes>,
     number: u64,
 }
 
-impl<'a> Waiting<'a> {
+impl<'a> WaitingWrite<'a> {
     /// Lists a write that begins `now`.
     fn begin(all: &'a Mutex<Writes>, now: Instant) -> Self {
         let mut writes = lock(all);
@@ -79,7 +79,7 @@ impl<'a> Waiting<'a> {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitingWrite<'_> {
     fn drop(&mut self) {
         let mut writes = lock(self.all);
         if let Ok(position) = writes.waiting.binary_search(&self.number) {
@@ -98,7 +98,7 @@ impl Disk {
     pub(crate) async fn tracked<T>(&self, keys: usize, write: impl Future<Output = T>) -> T {
         let runtime = self.runtime();
         let began = runtime.now().mono;
-        let waiting = Waiting::begin(&self.writes, began);
+        let waiting = WaitingWrite::begin(&self.writes, began);
 
         let result = write.await;
 

@@ -2,8 +2,7 @@
 //!
 //! Under load, hedged requests and exchanges bring many documents a second time. Writing them again
 //! would take the time of a disk that has none to spare. So a task *claims* the versions that it
-//! writes, and another task with the same versions waits until that claim ends. This is not the
-//! *claim* of the wire format, which is an unvalidated value.
+//! writes, and another task with the same versions waits until that claim ends.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -22,7 +21,7 @@ pub(super) struct Arriving {
 }
 
 /// Documents whose versions no other task writes until this is dropped.
-pub(super) struct Claim<'a> {
+pub(super) struct VersionClaim<'a> {
     arriving: &'a Arriving,
     pub(super) documents: Vec<(Key, Document)>,
 }
@@ -30,7 +29,7 @@ pub(super) struct Claim<'a> {
 impl Arriving {
     /// Moves those of `documents` whose versions no other task has claimed into a new claim.
     /// Returns `None` if there are none.
-    pub(super) fn claim(&self, documents: &mut Vec<(Key, Document)>) -> Option<Claim<'_>> {
+    pub(super) fn claim(&self, documents: &mut Vec<(Key, Document)>) -> Option<VersionClaim<'_>> {
         let mut claimed = lock(&self.versions);
         let free = documents.extract_if(.., |(_, document)| !claimed.contains(&document.version));
         let documents = Vec::from_iter(free);
@@ -39,7 +38,7 @@ impl Arriving {
         }
 
         claimed.extend(documents.iter().map(|(_, document)| document.version));
-        Some(Claim { arriving: self, documents })
+        Some(VersionClaim { arriving: self, documents })
     }
 
     /// Returns a future that completes when a claim ends after this call.
@@ -48,7 +47,7 @@ impl Arriving {
     }
 }
 
-impl Drop for Claim<'_> {
+impl Drop for VersionClaim<'_> {
     fn drop(&mut self) {
         let mut versions = lock(&self.arriving.versions);
         for (_, document) in &self.documents {

@@ -21,12 +21,12 @@ const ENTRY_LEN: usize = 200;
 /// be outdated.
 pub(super) struct ReadCache {
     /// The entries by [`slot`]. Of two keys with the same slot, only the later one is kept.
-    entries: BTreeMap<u64, Box<Cached>>,
+    entries: BTreeMap<u64, Box<CacheEntry>>,
     len: usize,
     len_max: usize,
 }
 
-struct Cached {
+struct CacheEntry {
     keyspace: Arc<str>,
     key: Key,
     document: Document,
@@ -68,7 +68,8 @@ impl ReadCache {
         // The value is copied, because it may be a slice of a larger buffer.
         let value = document.value.as_deref().map(Bytes::copy_from_slice);
         let document = Document { version: document.version, value };
-        self.entries.insert(slot, Box::new(Cached { keyspace: keyspace.clone(), key, document }));
+        let entry = CacheEntry { keyspace: keyspace.clone(), key, document };
+        self.entries.insert(slot, Box::new(entry));
         self.len += len;
     }
 

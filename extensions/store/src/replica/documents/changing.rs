@@ -15,7 +15,7 @@ const COUNTERS: u16 = 4_096;
 pub(super) struct Changing(Vec<AtomicU32>);
 
 /// A guard that counts the keys of one write.
-pub(super) struct Change<'a>(Vec<&'a AtomicU32>);
+pub(super) struct ChangeGuard<'a>(Vec<&'a AtomicU32>);
 
 impl Changing {
     pub(super) fn new() -> Self {
@@ -23,12 +23,12 @@ impl Changing {
     }
 
     /// Counts the keys of `entries` as changing, until the result is dropped.
-    pub(super) fn begin<T>(&self, entries: &[(Key, T)]) -> Change<'_> {
+    pub(super) fn begin<T>(&self, entries: &[(Key, T)]) -> ChangeGuard<'_> {
         let counters = Vec::from_iter(entries.iter().map(|(key, _)| self.counter(key)));
         for counter in &counters {
             counter.fetch_add(1, Ordering::SeqCst);
         }
-        Change(counters)
+        ChangeGuard(counters)
     }
 
     /// Returns whether a write of `key` is running, or of another key with the same counter.
@@ -42,7 +42,7 @@ impl Changing {
     }
 }
 
-impl Drop for Change<'_> {
+impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
         for counter in &self.0 {
             counter.fetch_sub(1, Ordering::SeqCst);

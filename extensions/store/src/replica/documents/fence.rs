@@ -1,11 +1,14 @@
-//! [`Gate`]: refuses messages that were composed before a purge, because they could revive deleted
-//! keys (PROTOCOL.md §6.5.2).
+//! [`PurgeFence`]: refuses messages that were composed before a purge, because they could revive
+//! deleted keys (PROTOCOL.md §6.5.2).
 //!
-//! - A purge *names* each node that has confirmed it or given receipts for it, with the turn from
-//!   which that node's messages reflect the deletes.
-//! - A turn begins with the sender's epoch, so turns keep rising across a restart (§6.5.7).
-//! - A ticket is valid only in the run that has issued it.
-//! - Either its turn or its ticket can admit a message.
+//! - A purge *names* each node that has confirmed it or given receipts for it, with the sequence
+//!   number from which that node's messages reflect the deletes.
+//! - A sequence number begins with the sender's epoch, so the numbers keep rising across a restart
+//!   (§6.5.7).
+//! - A message with a lower number is *stale*, and is refused with a *purge token*: the receiver's
+//!   count of purges. The sender reads the documents again and echoes the token, which proves that
+//!   they are not older than those purges. A token is valid only in the run that has issued it.
+//! - Either its sequence number or its token can admit a message. Both are in its [`Freshness`].
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -14,12 +17,12 @@ use std::collections::BTreeMap;
 use chinwag::NodeId;
 
 use crate::model::limits::ROSTER_MAX;
-use crate::replica::wire::{Freshness, ReadTurn};
+use crate::replica::wire::{Freshness, Seqno};
 
-/// The lowest turn (message sequence number) that is accepted from each node after a purge. It is
-/// not saved, because a restart closes all connections on which an old message could arrive.
+/// The lowest sequence number that is accepted from each node after a purge. It is not saved,
+/// because a restart closes all connections on which an old message could arrive.
 #[derive(Debug)]
-pub(crate) struct Gate {
+pub(crate) struct PurgeFence {
     /// The requirement for each node that a purge has named.
     required: BTreeMap<NodeId, Required>,
     /// The number of the latest purge. Each purge adds one.
@@ -29,18 +32,18 @@ pub(crate) struct Gate {
 /// The two proofs of which a node's messages need one.
 #[derive(Debug, Default)]
 struct Required {
-    /// The lowest accepted turn.
-    turn: ReadTurn,
-    /// The number of the latest purge that named the node, which a ticket must reach.
+    /// The lowest accepted sequence number.
+    seqno: Seqno,
+    /// The number of the latest purge that named the node, which a token must reach.
     purge: u64,
 }
 
-/// The most nodes that the gate tracks. A full roster fits twice, which leaves room for the nodes
+/// The most nodes that the fence tracks. A full roster fits twice, which leaves room for the nodes
 /// that earlier purges have named.
 const NODES_MAX: usize = 2 * ROSTER_MAX;
 
-impl Gate {
-    /// Creates a gate that admits every message, with its purge counter at `purges`.
+impl PurgeFence {
+    /// Creates a fence that admits every message, with its purge counter at `purges`.
     pub(crate) const fn new(purges: u64) -> Self {
         Self { required: BTreeMap::new(), purges }
     }
@@ -49,14 +52,14 @@ impl Gate {
     /// `epoch` is that of the local node.
     pub(crate) fn admits(&self, sender: NodeId, freshness: &Freshness, epoch: u64) -> bool {
         let Some(required) = self.required.get(&sender) else { return true };
-        if freshness.turn >= required.turn {
+        if freshness.seqno >= required.seqno {
             return true;
         }
 
-        // A ticket overrides the turn, so a turn that a third node invents costs only one retry. A
-        // ticket above the count of purges was never issued.
-        let ticket = freshness.ticket;
-        ticket.epoch == epoch && (required.purge..=self.purges).contains(&ticket.purges)
+        // A token overrides the sequence number, so a number that a third node invents costs only
+        // one retry. A token above the count of purges was never issued.
+        let token = freshness.token;
+        token.epoch == epoch && (required.purge..=self.purges).contains(&token.purges)
     }
 
     /// Returns the number of the last purge.
@@ -64,31 +67,31 @@ impl Gate {
         self.purges
     }
 
-    /// Records a purge: from now on, each node's messages need at least its turn in `turns`, or a
-    /// ticket from after this purge.
+    /// Records a purge: from now on, each node's messages need at least its sequence number in
+    /// `seqnos`, or a token from after this purge.
     ///
     /// If the table could overflow, first drops the nodes that are not live. If that is not enough,
     /// returns `false` without recording the purge, and the caller must keep the tombstones.
     pub(crate) fn require(
         &mut self,
-        turns: Vec<(NodeId, ReadTurn)>,
+        seqnos: Vec<(NodeId, Seqno)>,
         is_live: impl Fn(NodeId) -> bool,
     ) -> bool {
-        // The sum is an upper bound, because `turns` can name nodes that the table has. A dropped
-        // node's turns are not checked until a purge names it again. Its requests are refused while
-        // it is not live, unless it is a leaver (PROTOCOL.md §6.6.1), but no longer once it
-        // returns.
-        if self.required.len() + turns.len() > NODES_MAX {
+        // The sum is an upper bound, because `seqnos` can name nodes that the table has. A dropped
+        // node's sequence numbers are not checked until a purge names it again. Its requests are
+        // refused while it is not live, unless it is a leaver (PROTOCOL.md §6.6.1), but no longer
+        // once it returns.
+        if self.required.len() + seqnos.len() > NODES_MAX {
             self.required.retain(|node, _| is_live(*node));
         }
-        if self.required.len() + turns.len() > NODES_MAX {
+        if self.required.len() + seqnos.len() > NODES_MAX {
             return false;
         }
 
         self.purges += 1;
-        for (node, turn) in turns {
+        for (node, seqno) in seqnos {
             let required = self.required.entry(node).or_default();
-            required.turn = turn.max(required.turn);
+            required.seqno = seqno.max(required.seqno);
             required.purge = self.purges;
         }
         true
@@ -98,10 +101,10 @@ impl Gate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replica::wire::Ticket;
+    use crate::replica::wire::PurgeToken;
 
-    fn freshness(count: u64, ticket: Ticket) -> Freshness {
-        Freshness { turn: ReadTurn { epoch: 1, count }, cleansed: 0, ticket }
+    fn freshness(count: u64, token: PurgeToken) -> Freshness {
+        Freshness { seqno: Seqno { epoch: 1, count }, generation: 0, token }
     }
 
     /// PROTOCOL.md §6.5.2.
@@ -109,32 +112,32 @@ mod tests {
     fn a_ticket_is_as_good_as_a_turn() {
         let node = NodeId::new(1);
         let other = NodeId::new(2);
-        let none = Ticket::default();
-        let ticket = |purges| Ticket { epoch: 9, purges };
-        let mut gate = Gate::new(0);
-        assert!(gate.admits(node, &freshness(0, none), 9), "nothing was purged");
-        let last = ReadTurn { epoch: u64::MAX, count: u64::MAX };
-        assert!(gate.require(vec![(node, last)], |_| true));
-        assert!(!gate.admits(node, &freshness(u64::MAX, none), 9));
-        assert!(gate.admits(other, &freshness(0, none), 9), "another node");
-        assert!(gate.admits(node, &freshness(1, ticket(1)), 9));
-        assert!(!gate.admits(node, &freshness(1, ticket(0)), 9), "given before the purge");
-        assert!(!gate.admits(node, &freshness(1, ticket(2)), 9), "never given");
-        assert!(!gate.admits(node, &freshness(1, ticket(1)), 8), "given by another run");
-        assert!(gate.require(vec![(node, ReadTurn { epoch: 1, count: 5 })], |_| true));
-        assert!(!gate.admits(node, &freshness(9, ticket(1)), 9), "a purge has come since");
-        assert!(gate.admits(node, &freshness(1, ticket(2)), 9));
+        let none = PurgeToken::default();
+        let token = |purges| PurgeToken { epoch: 9, purges };
+        let mut fence = PurgeFence::new(0);
+        assert!(fence.admits(node, &freshness(0, none), 9), "nothing was purged");
+        let last = Seqno { epoch: u64::MAX, count: u64::MAX };
+        assert!(fence.require(vec![(node, last)], |_| true));
+        assert!(!fence.admits(node, &freshness(u64::MAX, none), 9));
+        assert!(fence.admits(other, &freshness(0, none), 9), "another node");
+        assert!(fence.admits(node, &freshness(1, token(1)), 9));
+        assert!(!fence.admits(node, &freshness(1, token(0)), 9), "given before the purge");
+        assert!(!fence.admits(node, &freshness(1, token(2)), 9), "never given");
+        assert!(!fence.admits(node, &freshness(1, token(1)), 8), "given by another run");
+        assert!(fence.require(vec![(node, Seqno { epoch: 1, count: 5 })], |_| true));
+        assert!(!fence.admits(node, &freshness(9, token(1)), 9), "a purge has come since");
+        assert!(fence.admits(node, &freshness(1, token(2)), 9));
     }
 
     #[test]
     fn turns_are_so_many() {
-        let mut gate = Gate::new(0);
-        let turns = |from: u64| {
-            let of = |id| (NodeId::new(id), ReadTurn::default());
+        let mut fence = PurgeFence::new(0);
+        let seqnos = |from: u64| {
+            let of = |id| (NodeId::new(id), Seqno::default());
             (from..from + ROSTER_MAX as u64).map(of).collect::<Vec<_>>()
         };
-        assert!(gate.require(turns(0), |_| true) && gate.require(turns(10_000), |_| true));
-        assert!(!gate.require(turns(20_000), |_| true), "all are live");
-        assert!(gate.require(turns(20_000), |node| node.get() < 20_000 / 2));
+        assert!(fence.require(seqnos(0), |_| true) && fence.require(seqnos(10_000), |_| true));
+        assert!(!fence.require(seqnos(20_000), |_| true), "all are live");
+        assert!(fence.require(seqnos(20_000), |node| node.get() < 20_000 / 2));
     }
 }

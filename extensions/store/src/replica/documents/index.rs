@@ -29,7 +29,8 @@ pub(crate) struct Index {
     tombstones: BTreeSet<(Version, Key)>,
 }
 
-/// The summary of a hash range: the wrapping sum of its entries' hashes, and the number of entries.
+/// The checksum of a hash range: the wrapping sum of its entries' hashes, and the number of
+/// entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sum {
     pub(crate) sum: u64,

@@ -1,9 +1,12 @@
-//! [`Shelf`]: the in-memory state of one keyspace.
+//! [`KeyspaceState`]: the in-memory state of one keyspace.
 //!
-//! A new write is later than the floor, so it wins over a tombstone that another replica still
+//! A new write is later than the watermark, so it wins over a tombstone that another replica still
 //! holds.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! A local write enters the index only once it is stored. Until then its version is *reserved*, so
+//! that the key's next write gets a greater one.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,7 @@ use crate::model::key::Key;
 
 /// The in-memory state of one keyspace: its index, and the timestamps of local writes in progress.
 #[derive(Debug, Default)]
-pub(crate) struct Shelf {
+pub(crate) struct KeyspaceState {
     pub(crate) index: Index,
     /// Whether a storage call failed with an unknown effect, so that the index must be rebuilt
     /// (PROTOCOL.md §6.1.3).
@@ -27,25 +30,25 @@ pub(crate) struct Shelf {
     reserved: BTreeMap<Key, Timestamp>,
 }
 
-impl Shelf {
+impl KeyspaceState {
     pub(crate) fn of(index: Index) -> Self {
         Self { index, ..Self::default() }
     }
 
     /// Chooses the version for a new write of `key` by `node`, and reserves it until
-    /// [`Shelf::release`]. The timestamp is at least `now`, and after `floor` and every known
-    /// version of the key (PROTOCOL.md §6.2.2). Returns `None` if it would exceed `Timestamp::MAX`
-    /// (§6.2.3).
+    /// [`KeyspaceState::release`]. The timestamp is at least `now`, and after `watermark` and every
+    /// known version of the key (PROTOCOL.md §6.2.2). Returns `None` if it would exceed
+    /// `Timestamp::MAX` (§6.2.3).
     pub(crate) fn reserve(
         &mut self,
         key: &Key,
         now: Timestamp,
-        floor: Timestamp,
+        watermark: Timestamp,
         node: NodeId,
     ) -> Option<Version> {
         let held = self.index.version(key).map(|version| version.stamp);
         let reserved = self.reserved.get(key).copied();
-        let latest_known = held.into_iter().chain(reserved).fold(floor, Timestamp::max);
+        let latest_known = held.into_iter().chain(reserved).fold(watermark, Timestamp::max);
 
         let stamp = now.max(Timestamp::from_raw(latest_known.get().saturating_add(1)));
         if stamp > Timestamp::MAX {
@@ -96,23 +99,23 @@ mod tests {
     fn a_write_is_past_all_that_the_replica_knows_of() {
         let key = Key::from(1);
         let node = NodeId::new(1);
-        let mut shelf = Shelf::default();
-        // The clock, the floor, and the expected timestamp.
-        for (now, floor, want) in
+        let mut state = KeyspaceState::default();
+        // The clock, the watermark, and the expected timestamp.
+        for (now, watermark, want) in
             [(10, 0, 10), (10, 0, 11), (5, 0, 12), (20, 30, 31), (20, 30, 32), (99, 0, 99)]
         {
-            let version = shelf.reserve(&key, stamp(now), stamp(floor), node);
-            assert_eq!(version, Some(Version { stamp: stamp(want), node }), "{now} {floor}");
+            let version = state.reserve(&key, stamp(now), stamp(watermark), node);
+            assert_eq!(version, Some(Version { stamp: stamp(want), node }), "{now} {watermark}");
         }
         let held = Version { stamp: stamp(500), node: NodeId::new(9) };
-        shelf.index.put(Entry { key: key.clone(), version: held, is_tombstone: true });
+        state.index.put(Entry { key: key.clone(), version: held, is_tombstone: true });
         assert_eq!(
-            shelf.reserve(&key, stamp(1), stamp(0), node).map(|version| version.stamp),
+            state.reserve(&key, stamp(1), stamp(0), node).map(|version| version.stamp),
             Some(stamp(501))
         );
         let other = Key::from(2);
         assert_eq!(
-            shelf.reserve(&other, stamp(3), stamp(2), node).map(|version| version.stamp),
+            state.reserve(&other, stamp(3), stamp(2), node).map(|version| version.stamp),
             Some(stamp(3)),
             "by key"
         );
@@ -122,14 +125,14 @@ mod tests {
     fn a_key_at_the_end_of_time_takes_no_more() {
         let key = Key::from(1);
         let node = NodeId::new(1);
-        let mut shelf = Shelf::default();
+        let mut state = KeyspaceState::default();
         let last = Version { stamp: Timestamp::MAX, node };
-        assert_eq!(shelf.reserve(&key, Timestamp::MAX, stamp(0), node), Some(last));
-        assert_eq!(shelf.reserve(&key, stamp(7), stamp(0), node), None);
-        shelf.release(&key, last);
-        assert!(shelf.is_empty());
-        shelf.index.put(Entry { key: key.clone(), version: last, is_tombstone: false });
-        assert_eq!(shelf.reserve(&key, stamp(7), stamp(0), node), None);
-        assert!(shelf.reserve(&Key::from(2), stamp(7), stamp(0), node).is_some(), "other keys do");
+        assert_eq!(state.reserve(&key, Timestamp::MAX, stamp(0), node), Some(last));
+        assert_eq!(state.reserve(&key, stamp(7), stamp(0), node), None);
+        state.release(&key, last);
+        assert!(state.is_empty());
+        state.index.put(Entry { key: key.clone(), version: last, is_tombstone: false });
+        assert_eq!(state.reserve(&key, stamp(7), stamp(0), node), None);
+        assert!(state.reserve(&Key::from(2), stamp(7), stamp(0), node).is_some(), "other keys do");
     }
 }

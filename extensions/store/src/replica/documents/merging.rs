@@ -28,14 +28,14 @@ pub(super) struct MergedKey {
 }
 
 /// A guard that keeps one merge listed.
-pub(super) struct Running<'a> {
+pub(super) struct MergeGuard<'a> {
     merging: &'a Merging,
     number: u64,
 }
 
 impl Merging {
     /// Lists the keys of `documents`, until the result is dropped.
-    pub(super) fn begin(&self, keyspace: &str, documents: &[(Key, Document)]) -> Running<'_> {
+    pub(super) fn begin(&self, keyspace: &str, documents: &[(Key, Document)]) -> MergeGuard<'_> {
         let keys = documents.iter().map(|(key, document)| MergedKey {
             key: key.clone(),
             is_tombstone: document.is_tombstone(),
@@ -45,7 +45,7 @@ impl Merging {
         let mut all = lock(&self.0);
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
         all.insert(number, merge);
-        Running { merging: self, number }
+        MergeGuard { merging: self, number }
     }
 
     /// Returns the listed keys of `keyspace` in `range`, in any order.
@@ -57,7 +57,7 @@ impl Merging {
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for MergeGuard<'_> {
     fn drop(&mut self) {
         lock(&self.merging.0).remove(&self.number);
     }

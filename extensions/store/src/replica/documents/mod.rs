@@ -1,6 +1,9 @@
 //! [`Documents`]: the replica's knowledge of the documents in its storage.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! - An index is *doubtful* if a write has failed, and may have taken effect all the same.
+//! - *Room* is a share of the memory for documents that wait for the storage.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 //!
 //! # Invariants
 //!
@@ -15,8 +18,8 @@
 //!
 //! # Order of locks
 //!
-//! 1. `room`, and then `gate`. Both are held across `await`s, unlike all others.
-//! 2. `shelves`
+//! 1. `room`, and then `fence`. Both are held across `await`s, unlike all others.
+//! 2. `keyspace_states`
 //! 3. `watchers`
 //! 4. the pending keys of one watcher
 //!
@@ -27,12 +30,12 @@ mod arriving;
 pub(crate) mod batch;
 mod cache;
 mod changing;
-mod gate;
+mod fence;
 pub(crate) mod index;
+mod keyspace_state;
 mod merging;
 pub(crate) mod paging;
 mod removing;
-mod shelf;
 pub(super) mod storing;
 mod versions;
 pub(crate) mod watchers;
@@ -48,7 +51,7 @@ use tokio::sync::{RwLock, Semaphore};
 
 use super::disk::Disk;
 use super::error::Failure;
-use super::wire::Ticket;
+use super::wire::PurgeToken;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, TAKEN_LEN_MAX};
@@ -59,10 +62,10 @@ use crate::storage::any::StorageError;
 use arriving::Arriving;
 use cache::ReadCache;
 use changing::Changing;
-use gate::Gate;
+use fence::PurgeFence;
 use index::{Contents, Index};
+use keyspace_state::KeyspaceState;
 use merging::Merging;
-use shelf::Shelf;
 use watchers::{Interest, ReadAhead, Subscription, Watchers, Watching};
 
 /// The indexes of all keyspaces, and everything that must change together with them.
@@ -71,7 +74,7 @@ pub(crate) struct Documents {
     disk: Arc<Disk>,
     /// The node's causal clock, which stamps local writes.
     clock: Clock,
-    shelves: Mutex<BTreeMap<String, Shelf>>,
+    keyspace_states: Mutex<BTreeMap<String, KeyspaceState>>,
     cache: Mutex<ReadCache>,
     /// Whether the settings give the cache any memory.
     has_cache: bool,
@@ -81,8 +84,8 @@ pub(crate) struct Documents {
     watchers: Watchers,
     /// The lock that orders writes and purges. Storing holds it for reading, and removing holds it
     /// for writing.
-    gate: RwLock<Gate>,
-    /// A copy of the gate's purge counter, which can be read without locking the gate.
+    fence: RwLock<PurgeFence>,
+    /// A copy of the fence's purge counter, which can be read without locking the fence.
     purges: AtomicU64,
     /// The memory limit for documents that are being written to the storage: one permit per byte.
     room: Arc<Semaphore>,
@@ -95,14 +98,14 @@ impl Documents {
             me: node.id(),
             disk,
             clock: node.clock(),
-            shelves: Mutex::default(),
+            keyspace_states: Mutex::default(),
             cache: Mutex::new(ReadCache::new(cache_len)),
             has_cache: cache_len > 0,
             changing: Changing::new(),
             arriving: Arriving::default(),
             merging: Merging::default(),
             watchers: Watchers::default(),
-            gate: RwLock::new(Gate::new(purges)),
+            fence: RwLock::new(PurgeFence::new(purges)),
             purges: AtomicU64::new(purges),
             room: Arc::new(Semaphore::new(TAKEN_LEN_MAX)),
         }
@@ -114,7 +117,7 @@ impl Documents {
         let mut latest_write = Timestamp::default();
         for keyspace in keyspaces {
             let (index, latest_here) = self.read_index(&keyspace).await?;
-            lock(&self.shelves).insert(keyspace, Shelf::of(index));
+            lock(&self.keyspace_states).insert(keyspace, KeyspaceState::of(index));
             latest_write = latest_write.max(latest_here);
         }
         Ok(latest_write)
@@ -149,49 +152,49 @@ impl Documents {
             return Ok(());
         }
 
-        let _gate = self.gate.write().await;
-        // Another task may have rebuilt the index while this one waited for the gate.
+        let _fence = self.fence.write().await;
+        // Another task may have rebuilt the index while this one waited for the fence.
         if !self.is_doubtful(keyspace) {
             return Ok(());
         }
 
         // Writes wait for the rebuild, so it counts as one long write.
         let (index, _) = self.disk.tracked(0, self.read_index(keyspace)).await?;
-        self.change_shelf(keyspace, |shelf, watching| {
-            watching.replace(&mut shelf.index, index);
-            shelf.is_doubtful = false;
-            shelf.was_rebuilt = true;
+        self.change_keyspace(keyspace, |state, watching| {
+            watching.replace(&mut state.index, index);
+            state.is_doubtful = false;
+            state.was_rebuilt = true;
         });
         Ok(())
     }
 
     fn is_doubtful(&self, keyspace: &str) -> bool {
-        lock(&self.shelves).get(keyspace).is_some_and(|shelf| shelf.is_doubtful)
+        lock(&self.keyspace_states).get(keyspace).is_some_and(|state| state.is_doubtful)
     }
 
     /// Makes the index doubtful, unless the write surely had no effect. Otherwise a replica with a
     /// full disk would read all its keys again for each write of a peer.
     fn note_failed_write(&self, keyspace: &str, error: &StorageError) {
         if !error.is_refusal() {
-            self.shelf(keyspace, |shelf| shelf.is_doubtful = true);
+            self.with_keyspace(keyspace, |state| state.is_doubtful = true);
         }
     }
 
-    /// Calls `act` with the shelf of `keyspace`, which is created if it is missing. Changes of the
-    /// index must use [`Self::change_shelf`] instead.
-    fn shelf<T>(&self, keyspace: &str, act: impl FnOnce(&mut Shelf) -> T) -> T {
-        act(lock(&self.shelves).entry(keyspace.to_owned()).or_default())
+    /// Calls `act` with the state of `keyspace`, which is created if it is missing. Changes of the
+    /// index must use [`Self::change_keyspace`] instead.
+    fn with_keyspace<T>(&self, keyspace: &str, act: impl FnOnce(&mut KeyspaceState) -> T) -> T {
+        act(lock(&self.keyspace_states).entry(keyspace.to_owned()).or_default())
     }
 
-    /// Runs `change` on the shelf of `keyspace`. After unlocking, wakes the keyspace's watchers
+    /// Runs `change` on the state of `keyspace`. After unlocking, wakes the keyspace's watchers
     /// that have changed keys pending.
-    fn change_shelf<T>(
+    fn change_keyspace<T>(
         &self,
         keyspace: &str,
-        change: impl FnOnce(&mut Shelf, &mut Watching<'_>) -> T,
+        change: impl FnOnce(&mut KeyspaceState, &mut Watching<'_>) -> T,
     ) -> T {
-        let (result, to_wake) = self.shelf(keyspace, |shelf| {
-            self.watchers.record(keyspace, |watching| change(shelf, watching))
+        let (result, to_wake) = self.with_keyspace(keyspace, |state| {
+            self.watchers.record(keyspace, |watching| change(state, watching))
         });
 
         for interest in &to_wake {
@@ -203,8 +206,8 @@ impl Documents {
     /// Calls `look` with the index of `keyspace`, or with an empty index if the keyspace is
     /// unknown.
     pub(crate) fn index<T>(&self, keyspace: &str, look: impl FnOnce(&Index) -> T) -> T {
-        match lock(&self.shelves).get(keyspace) {
-            Some(shelf) => look(&shelf.index),
+        match lock(&self.keyspace_states).get(keyspace) {
+            Some(state) => look(&state.index),
             None => look(&Index::default()),
         }
     }
@@ -212,9 +215,9 @@ impl Documents {
     /// Returns the root hash of each non-empty keyspace, by name. Peers compare the hashes to find
     /// differences.
     pub(crate) fn roots(&self) -> BTreeMap<String, u64> {
-        let shelves = lock(&self.shelves);
-        let used = shelves.iter().filter(|(_, shelf)| !shelf.index.is_empty());
-        used.map(|(name, shelf)| (name.clone(), shelf.index.sum(Range::ALL).sum)).collect()
+        let keyspace_states = lock(&self.keyspace_states);
+        let used = keyspace_states.iter().filter(|(_, state)| !state.index.is_empty());
+        used.map(|(name, state)| (name.clone(), state.index.sum(Range::ALL).sum)).collect()
     }
 
     /// Describes the hash range `range` for a peer whose sum of it differs.
@@ -262,28 +265,28 @@ impl Documents {
     pub(crate) fn held(&self) -> (usize, usize) {
         let mut documents = 0;
         let mut tombstones = 0;
-        for shelf in lock(&self.shelves).values() {
-            documents += shelf.index.documents();
-            tombstones += shelf.index.tombstones();
+        for state in lock(&self.keyspace_states).values() {
+            documents += state.index.documents();
+            tombstones += state.index.tombstones();
         }
         (documents, tombstones)
     }
 
     /// Returns whether all keyspaces are known to be empty, with no local write in progress.
     pub(crate) fn is_empty(&self) -> bool {
-        lock(&self.shelves).values().all(Shelf::is_empty)
+        lock(&self.keyspace_states).values().all(KeyspaceState::is_empty)
     }
 
     /// Returns the names of the keyspaces, sorted.
     pub(crate) fn keyspaces(&self) -> Vec<String> {
-        lock(&self.shelves).keys().cloned().collect()
+        lock(&self.keyspace_states).keys().cloned().collect()
     }
 
-    /// Returns the current ticket (purge counter). Taken before a request is sent, it proves that
+    /// Returns the current token (purge counter). Taken before a request is sent, it proves that
     /// the reply's documents were read after all purges so far (PROTOCOL.md §6.5.2).
-    pub(crate) fn ticket(&self) -> Result<Ticket, Failure> {
+    pub(crate) fn token(&self) -> Result<PurgeToken, Failure> {
         let purges = self.purges.load(Ordering::Acquire);
-        Ok(Ticket { epoch: self.disk.node()?.epoch().get(), purges })
+        Ok(PurgeToken { epoch: self.disk.node()?.epoch().get(), purges })
     }
 
     /// Reads the documents of `keys` from the cache, or else from the storage within `timeout`.
@@ -335,10 +338,10 @@ impl Documents {
         let documents = lock(&self.cache).get_all(keyspace, keys)?;
 
         // Writes never touch the cache, so only the index can tell whether a document is outdated.
-        let shelves = lock(&self.shelves);
-        let shelf = shelves.get(keyspace)?;
+        let keyspace_states = lock(&self.keyspace_states);
+        let state = keyspace_states.get(keyspace)?;
         let mut pairs = keys.iter().zip(&documents);
-        if shelf.is_doubtful || !pairs.all(|(key, document)| shelf.is_current(key, document)) {
+        if state.is_doubtful || !pairs.all(|(key, document)| state.is_current(key, document)) {
             return None;
         }
         Some(documents.into_iter().map(Some).collect())

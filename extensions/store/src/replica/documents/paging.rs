@@ -20,7 +20,7 @@ pub(crate) struct Listing {
 }
 
 /// The result of one read of the storage.
-pub(crate) struct Part {
+pub(crate) struct PagePart {
     /// The first of the requested keys, each with its document or tombstone if it has one.
     pub(crate) documents: Vec<(Key, Option<Document>)>,
     /// The bytes of those keys and their values.
@@ -68,14 +68,14 @@ impl Documents {
         keyspace: &str,
         keys: &[Key],
         len_max: usize,
-    ) -> Result<Part, StorageError> {
+    ) -> Result<PagePart, StorageError> {
         let keys = &keys[..keys.len().min(self.disk.pace.keys_max())];
         let runtime = self.disk.runtime();
         let began = runtime.now().mono;
         let found = self.disk.get_some(keyspace, keys.to_vec(), len_max).await?;
         self.disk.pace.note_read(found.len(), runtime.now().mono.since(began));
 
-        let mut part = Part { documents: Vec::with_capacity(found.len()), len: 0 };
+        let mut part = PagePart { documents: Vec::with_capacity(found.len()), len: 0 };
         for (key, document) in keys.iter().zip(found) {
             let value = document.as_ref().and_then(|document| document.value.as_ref());
             part.len += key.as_bytes().len() + value.map_or(0, Bytes::len);

@@ -8,37 +8,38 @@ use chinwag::NodeId;
 use tokio::sync::RwLockWriteGuard;
 
 use super::Documents;
-use super::gate::Gate;
+use super::fence::PurgeFence;
 use crate::model::document::Version;
 use crate::model::key::Key;
-use crate::replica::wire::ReadTurn;
+use crate::replica::wire::Seqno;
 use crate::storage::any::StorageError;
 
-/// A guard that holds the gate for writing.
+/// A guard that holds the fence for writing.
 pub(crate) struct Removing<'a> {
     documents: &'a Documents,
-    gate: RwLockWriteGuard<'a, Gate>,
+    fence: RwLockWriteGuard<'a, PurgeFence>,
 }
 
 impl Documents {
     /// Waits for the running writes of documents, and blocks further ones.
     pub(crate) async fn begin_removing(&self) -> Removing<'_> {
-        Removing { documents: self, gate: self.gate.write().await }
+        Removing { documents: self, fence: self.fence.write().await }
     }
 }
 
 impl Removing<'_> {
-    /// Records a purge: from now on, each node's messages need at least its turn in `turns`.
-    /// Returns `false` if the gate cannot track so many nodes. Nothing may be purged then.
-    pub(crate) fn require_turns(
+    /// Records a purge: from now on, each node's messages need at least its sequence number in
+    /// `seqnos`. Returns `false` if the fence cannot track so many nodes. Nothing may be purged
+    /// then.
+    pub(crate) fn require_seqnos(
         &mut self,
-        turns: Vec<(NodeId, ReadTurn)>,
+        seqnos: Vec<(NodeId, Seqno)>,
         is_live: impl Fn(NodeId) -> bool,
     ) -> bool {
-        if !self.gate.require(turns, is_live) {
+        if !self.fence.require(seqnos, is_live) {
             return false;
         }
-        self.documents.purges.store(self.gate.purges(), Ordering::Release);
+        self.documents.purges.store(self.fence.purges(), Ordering::Release);
         true
     }
 
@@ -79,9 +80,9 @@ impl Removing<'_> {
         }
 
         let mut removed = 0;
-        self.documents.change_shelf(keyspace, |shelf, watching| {
+        self.documents.change_keyspace(keyspace, |state, watching| {
             for (key, version) in &entries {
-                if watching.change(&mut shelf.index, key, |index| index.purge(key, *version)) {
+                if watching.change(&mut state.index, key, |index| index.purge(key, *version)) {
                     removed += 1;
                 }
             }

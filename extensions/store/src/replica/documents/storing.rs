@@ -8,21 +8,21 @@ use tokio::sync::{OwnedSemaphorePermit, RwLockReadGuard};
 
 use super::Documents;
 use super::batch::Batch;
-use super::gate::Gate;
+use super::fence::PurgeFence;
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::{CLOCK_APART_MAX, DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 use crate::model::lock;
 use crate::replica::error::Failure;
-use crate::replica::wire::{Freshness, Ticket};
-use crate::roster::claims::later;
+use crate::replica::wire::{Freshness, PurgeToken};
+use crate::roster::raw::later;
 use crate::storage::any::StorageError;
 
-/// A guard that holds the gate for reading. Many writes may hold one at once.
+/// A guard that holds the fence for reading. Many writes may hold one at once.
 pub(crate) struct Storing<'a> {
     documents: &'a Documents,
     keyspace: &'a str,
-    gate: RwLockReadGuard<'a, Gate>,
+    fence: RwLockReadGuard<'a, PurgeFence>,
 }
 
 /// Documents with their keys.
@@ -50,7 +50,7 @@ impl Documents {
         self.room.clone().acquire_many_owned(len).await.map_err(|_| Failure::Closed)
     }
 
-    /// Locks the gate for reading, which blocks purges. First rebuilds the index of `keyspace` if
+    /// Locks the fence for reading, which blocks purges. First rebuilds the index of `keyspace` if
     /// it is doubtful.
     pub(crate) async fn begin_storing<'a>(
         &'a self,
@@ -59,10 +59,10 @@ impl Documents {
         loop {
             self.rebuild_if_doubtful(keyspace).await?;
 
-            // Another write may fail while this one waits for the gate.
-            let gate = self.gate.read().await;
+            // Another write may fail while this one waits for the fence.
+            let fence = self.fence.read().await;
             if !self.is_doubtful(keyspace) {
-                return Ok(Storing { documents: self, keyspace, gate });
+                return Ok(Storing { documents: self, keyspace, fence });
             }
         }
     }
@@ -77,36 +77,36 @@ impl Documents {
 }
 
 impl Storing<'_> {
-    /// Returns the ticket to refuse a message of `sender` with, if that message is stale. `epoch`
-    /// is that of the local node (PROTOCOL.md §6.5.2).
-    pub(crate) fn ticket_if_stale(
+    /// Returns the token to refuse a message of `sender` with, if that message is stale. `epoch` is
+    /// that of the local node (PROTOCOL.md §6.5.2).
+    pub(crate) fn token_if_stale(
         &self,
         sender: NodeId,
         freshness: &Freshness,
         epoch: u64,
-    ) -> Option<Ticket> {
-        if self.gate.admits(sender, freshness, epoch) {
+    ) -> Option<PurgeToken> {
+        if self.fence.admits(sender, freshness, epoch) {
             return None;
         }
-        Some(Ticket { epoch, purges: self.gate.purges() })
+        Some(PurgeToken { epoch, purges: self.fence.purges() })
     }
 
-    /// Returns whether the keyspace is in use, or fewer than `max` others are. Creates its shelf if
+    /// Returns whether the keyspace is in use, or fewer than `max` others are. Creates its state if
     /// so, and evicts the empty ones to make room.
     pub(crate) fn ensure_keyspace(&self, max: usize) -> bool {
-        let mut shelves = lock(&self.documents.shelves);
-        if shelves.get(self.keyspace).is_some_and(|shelf| !shelf.is_empty()) {
+        let mut keyspace_states = lock(&self.documents.keyspace_states);
+        if keyspace_states.get(self.keyspace).is_some_and(|state| !state.is_empty()) {
             return true;
         }
 
-        if shelves.len() >= max {
-            shelves.retain(|_, shelf| !shelf.is_empty());
+        if keyspace_states.len() >= max {
+            keyspace_states.retain(|_, state| !state.is_empty());
         }
-        if shelves.len() >= max {
+        if keyspace_states.len() >= max {
             return false;
         }
 
-        shelves.entry(self.keyspace.to_owned()).or_default();
+        keyspace_states.entry(self.keyspace.to_owned()).or_default();
         true
     }
 
@@ -131,18 +131,18 @@ impl Storing<'_> {
         &self,
         mut batch: Batch,
         wall: WallTime,
-        floor: Timestamp,
+        watermark: Timestamp,
     ) -> Option<(Keyed, Vec<usize>)> {
         // One lock covers both steps. So a write that begins after a caller has stopped waiting
         // finds that caller's version reserved, or the caller's value is left out.
-        self.documents.shelf(self.keyspace, |shelf| {
+        self.documents.with_keyspace(self.keyspace, |state| {
             let cancelled = batch.remove_cancelled();
 
             let mut documents = Vec::with_capacity(batch.values.len());
             for (key, value) in batch.values {
                 let now = self.documents.stamp_at(wall);
-                let Some(version) = shelf.reserve(&key, now, floor, self.documents.me) else {
-                    shelf.release_all(&documents);
+                let Some(version) = state.reserve(&key, now, watermark, self.documents.me) else {
+                    state.release_all(&documents);
                     return None;
                 };
                 documents.push((key, Document { version, value }));
@@ -153,14 +153,14 @@ impl Storing<'_> {
 
     /// Ends the reservations of `documents`, once they are stored or have failed.
     pub(crate) fn release_versions(&self, documents: &[(Key, Document)]) {
-        self.documents.shelf(self.keyspace, |shelf| shelf.release_all(documents));
+        self.documents.with_keyspace(self.keyspace, |state| state.release_all(documents));
     }
 
     /// Stores those of a peer's `documents` that the replica lacks. If another task is storing one
     /// of them, waits for that task instead (PROTOCOL.md §6.1.7).
     pub(crate) async fn store_missing(&self, mut documents: Keyed) -> Result<(), StorageError> {
         // A rebuilt index may list documents that are not durable, so none can be skipped.
-        if self.documents.shelf(self.keyspace, |shelf| shelf.was_rebuilt) {
+        if self.documents.with_keyspace(self.keyspace, |state| state.was_rebuilt) {
             return self.store(&documents).await;
         }
 
@@ -200,10 +200,10 @@ impl Storing<'_> {
             return Err(error);
         }
 
-        self.documents.change_shelf(self.keyspace, |shelf, watching| {
+        self.documents.change_keyspace(self.keyspace, |state, watching| {
             for (key, document) in documents {
                 let entry = document.entry(key.clone());
-                watching.change(&mut shelf.index, key, |index| index.put(entry));
+                watching.change(&mut state.index, key, |index| index.put(entry));
             }
         });
         Ok(())

@@ -52,7 +52,7 @@ pub(crate) enum ReadAhead {
 /// One watcher's subscription to a key prefix in a keyspace, with its undelivered keys.
 pub(crate) struct Interest {
     pub(super) keyspace: Arc<str>,
-    pending: Mutex<Pending>,
+    pending: Mutex<PendingKeys>,
     /// Notified when a key becomes pending, and when the store is closed.
     pub(crate) waker: Notify,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Interest {
 /// The keys not yet delivered to a watcher. Each key has a document, or had one when it was last
 /// delivered, so the sets stay bounded however slow the watcher is.
 #[derive(Default)]
-struct Pending {
+struct PendingKeys {
     /// The undelivered keys that had a document when the watch began.
     initial: BTreeSet<Key>,
     /// The undelivered changed keys. The flag says whether the watcher may have seen a document for
@@ -93,7 +93,7 @@ impl Watchers {
         index: &Index,
     ) -> Subscription {
         let initial = index.prefixed(prefix).cloned().collect();
-        let pending = Mutex::new(Pending { initial, ..Pending::default() });
+        let pending = Mutex::new(PendingKeys { initial, ..PendingKeys::default() });
         let interest = Arc::new(Interest { keyspace, pending, waker: Notify::new() });
 
         let mut all = lock(&self.0);
@@ -247,7 +247,7 @@ impl Interest {
     }
 }
 
-impl Pending {
+impl PendingKeys {
     /// Returns the changed key after the one that was delivered last. At the end, starts again with
     /// the first.
     fn next_changed(&self) -> Option<&Key> {

@@ -4,7 +4,7 @@ use futures_lite::future::block_on;
 use super::*;
 use crate::MemoryStorage;
 use crate::model::limits::GENERATION_MAX;
-use crate::roster::ledger::Absence;
+use crate::roster::ledger::MissedPurges;
 
 fn wall() -> WallTime {
     WallTime::from_nanos(1_800_000_000 * 1_000_000_000)
@@ -26,13 +26,13 @@ async fn is_repaired(storage: &impl Storage) {
         (Key::from(4), document(last, None)),
     ];
     storage.merge("k", documents).await.expect("it works");
-    let mut roster = Ledger::default();
-    let absence = |generation, horizon| Absence { generation, horizon };
-    roster.entry(NodeId::new(1)).absence = absence(1 << 40, Timestamp::MAX);
-    roster.entry(NodeId::new(2)).absence = absence(4, sound);
-    roster.own = absence(GENERATION_MAX, sound);
-    roster.floor = Timestamp::MAX;
-    storage.save_mark(ledger::MARK, roster.to_mark()).await.expect("it works");
+    let mut ledger = Ledger::default();
+    let missed = |generation, horizon| MissedPurges { generation, horizon };
+    ledger.entry(NodeId::new(1)).missed = missed(1 << 40, Timestamp::MAX);
+    ledger.entry(NodeId::new(2)).missed = missed(4, sound);
+    ledger.own = missed(GENERATION_MAX, sound);
+    ledger.watermark = Timestamp::MAX;
+    storage.save_mark(ledger::MARK, ledger.to_mark()).await.expect("it works");
 
     let repaired = repair(storage, wall()).await.expect("it works");
     assert_eq!(repaired, Repaired { restamped: 3, roster: true });
@@ -46,9 +46,9 @@ async fn is_repaired(storage: &impl Storage) {
     assert_eq!(values, [Some(&b"sound"[..]), Some(b"second"), Some(b"first"), None]);
     let mark = storage.load_mark(ledger::MARK).await.expect("it works").expect("saved");
     let after = Ledger::from_mark(mark).expect("whole");
-    assert!(after.is_cleansed() && after.floor == sound);
-    assert_eq!(after.get(NodeId::new(1)).absence, Absence::default());
-    assert_eq!(after.get(NodeId::new(2)).absence, absence(4, sound), "what can be stays");
+    assert!(after.has_latest_generation() && after.watermark == sound);
+    assert_eq!(after.get(NodeId::new(1)).missed, MissedPurges::default());
+    assert_eq!(after.get(NodeId::new(2)).missed, missed(4, sound), "what can be stays");
 
     let again = repair(storage, wall()).await.expect("it works");
     assert_eq!(again, Repaired::default());
@@ -68,7 +68,7 @@ fn repaired_replicas_take_writes() {
             let storage = MemoryStorage::new();
             let absurd = vec![(Key::from(1), document(Timestamp::MAX, Some("absurd")))];
             storage.merge("k", absurd).await.expect("it works");
-            let roster = Ledger { floor: Timestamp::MAX, ..Ledger::default() };
+            let roster = Ledger { watermark: Timestamp::MAX, ..Ledger::default() };
             storage.save_mark(ledger::MARK, roster.to_mark()).await.expect("it works");
             repair(&storage, node.now().wall).await?;
             node.add_extension(crate::StoreExtension::new(storage).replicas_at_least(3)).await

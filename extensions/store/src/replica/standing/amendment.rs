@@ -1,11 +1,11 @@
 //! [`Amendment`]: one change of the saved state, from the first copy until other tasks see it.
 //!
-//! The state is stored in four marks: the keepers, the ledger, the roster with its ballots, and the
-//! progress of joining. Each is saved on its own, so a crash can come between two of them.
-//! [`State`] explains why their order makes that safe.
+//! The state is stored in four marks: the participants, the ledger, the roster with its ballots,
+//! and the progress of joining. Each is saved on its own, so a crash can come between two of them.
+//! [`SavedState`] explains why their order makes that safe.
 //!
-//! The ledger has the floor, and the keepers' mark has a copy, which releases up to 0.1.4 do not
-//! update. So a lower copy is a sign that one of them has purged since.
+//! The ledger has the watermark, and the registry's mark has a copy, which releases up to 0.1.4 do
+//! not update. So a lower copy is a sign that one of them has purged since.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -13,29 +13,29 @@ use std::sync::Arc;
 
 use tokio::sync::MutexGuard;
 
-use super::GroupStanding;
+use super::ReplicaStanding;
 use crate::model::lock;
-use crate::roster::state::{self, State};
-use crate::roster::{join, keeping, ledger};
+use crate::roster::state::{self, SavedState};
+use crate::roster::{join, ledger, registry};
 use crate::storage::any::StorageError;
 
 /// A copy of the state, with the lock that excludes other changes. The owner changes `after`, and
 /// then calls [`Self::save`] and [`Self::publish`]. Dropping it leaves the state in memory as it
 /// is.
 pub(crate) struct Amendment<'a> {
-    standing: &'a GroupStanding,
-    pub(crate) before: Arc<State>,
-    pub(crate) after: State,
+    standing: &'a ReplicaStanding,
+    pub(crate) before: Arc<SavedState>,
+    pub(crate) after: SavedState,
     /// Whether the stored marks may differ from `before`, because a save has not finished.
     are_marks_unsure: MutexGuard<'a, bool>,
 }
 
-impl GroupStanding {
+impl ReplicaStanding {
     /// Waits until no other task changes the state, and copies it.
     pub(crate) async fn begin_amendment(&self) -> Amendment<'_> {
         let are_marks_unsure = self.saving.lock().await;
         let before = self.state();
-        let after = State::clone(&before);
+        let after = SavedState::clone(&before);
         Amendment { standing: self, before, after, are_marks_unsure }
     }
 }
@@ -50,9 +50,9 @@ impl Amendment<'_> {
         let saves_all = **are_marks_unsure;
         **are_marks_unsure = true;
 
-        let floor = after.ledger.floor;
-        if saves_all || floor != before.ledger.floor || after.keeping != before.keeping {
-            disk.save_mark(keeping::MARK, after.keeping.to_mark(floor)).await?;
+        let watermark = after.ledger.watermark;
+        if saves_all || watermark != before.ledger.watermark || after.registry != before.registry {
+            disk.save_mark(registry::MARK, after.registry.to_mark(watermark)).await?;
         }
         if saves_all || after.ledger != before.ledger {
             disk.save_mark(ledger::MARK, after.ledger.to_mark()).await?;
@@ -73,6 +73,6 @@ impl Amendment<'_> {
     pub(crate) fn publish(self) {
         *lock(&self.standing.state) = Arc::new(self.after);
         self.standing.keep_advertised();
-        self.standing.stir();
+        self.standing.notify_change();
     }
 }

@@ -1,8 +1,8 @@
-//! Loads a replica's [`State`] from its storage, which an earlier version of the software may have
-//! used last.
+//! Loads a replica's [`SavedState`] from its storage, which an earlier version of the software may
+//! have used last.
 //!
-//! The state is in four marks: the ledger, the *agreement* with the roster, *keeping* with the list
-//! of keepers, and the join mark. A keeper is *unseated* if the roster does not list it.
+//! The state is in four marks: the ledger, the *agreement* with the roster, the *registry* with the
+//! list of participants, and the join mark.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -12,19 +12,19 @@ use crate::model::limits::BATCH_MAX;
 use crate::replica::error::OpenError;
 use crate::roster::StorageId;
 use crate::roster::join::{self, JoinMark};
-use crate::roster::keeping::{self, Keeping};
 use crate::roster::ledger::{self, Ledger};
-use crate::roster::state::{self, Agreement, State};
+use crate::roster::registry::{self, PurgeRegistry};
+use crate::roster::state::{self, Agreement, SavedState};
 use crate::storage::any::{AnyStorage, StorageError};
 
 /// Loads the replica's state from the marks in `storage`, and saves the join mark if it is missing
-/// or outdated, and the agreement if it is missing. The keepers' mark is saved later, when the term
-/// of this start begins. `is_empty` says that the storage has no keyspaces.
+/// or outdated, and the agreement if it is missing. The registry's mark is saved later, when the
+/// session of this start begins. `is_empty` says that the storage has no keyspaces.
 pub(crate) async fn load(
     node: &Node,
     storage: &dyn AnyStorage,
     is_empty: bool,
-) -> Result<State, OpenError> {
+) -> Result<SavedState, OpenError> {
     let load = async |name| storage.load_mark(name).await.map_err(OpenError::Storage);
     let save = async |name, mark| storage.save_mark(name, mark).await.map_err(OpenError::Storage);
 
@@ -44,16 +44,22 @@ pub(crate) async fn load(
 
     // This id is used only by a joining replica whose storage has none yet.
     let drawn = StorageId::drawn(node.runtime().seed());
-    let keeping_and_floor = decode(load(keeping::MARK).await?, Keeping::from_mark)?;
-    let (keeping, copied_floor) = keeping_and_floor.unzip();
-    let mut state = State::open(node.id(), (ledger, agreement, join), keeping, drawn);
+    let with_watermark = decode(load(registry::MARK).await?, PurgeRegistry::from_mark)?;
+    let (registry, copied_watermark) = with_watermark.unzip();
+    let mut state = SavedState::open(node.id(), (ledger, agreement, join), registry, drawn);
 
-    // The keepers' mark has a copy of the floor. Only a release up to 0.1.4 raises the floor
-    // without it, so the software was downgraded in between. That alone does not prove a purge
-    // (PROTOCOL.md §6.9.6).
-    let was_downgraded = copied_floor.is_some_and(|floor| floor < state.ledger.floor);
-    if was_downgraded {
-        release_unseated_if_purged(node, storage, &mut state).await.map_err(OpenError::Storage)?;
+    if let Some(copy) = copied_watermark
+        && state.may_have_purged_unregistered(copy)
+        && has_purged_up_to(storage, state.ledger.watermark).await.map_err(OpenError::Storage)?
+    {
+        // The documents of these participants could bring the purged keys back.
+        let roster = state.roster().clone();
+        state.deregister(|participant, _| !roster.includes(participant.id, participant.storage));
+        tracing::warn!(
+            target: "chinwag::store",
+            local = %node.id(),
+            "an earlier version has purged on this storage, so pending hand-overs are given up",
+        );
     }
 
     // Without this mark, a new replica would pass for a voter once its storage is used. A crash
@@ -77,41 +83,17 @@ fn decode<T>(
     from_mark(mark).map(Some).ok_or(OpenError::Mark)
 }
 
-/// Releases the unseated keepers if a version up to 0.1.4 has purged on this storage. It knows no
-/// keepers, so it has not waited for them, and their documents could bring deleted keys back.
-async fn release_unseated_if_purged(
-    node: &Node,
-    storage: &dyn AnyStorage,
-    state: &mut State,
-) -> Result<(), StorageError> {
-    let floor = state.ledger.floor;
-    let unseated = Vec::from_iter(state.unseated_keepers().map(|(keeper, _)| keeper));
-    if floor <= ledger::FLOOR_MIN || unseated.is_empty() {
-        return Ok(());
-    }
-
-    if has_purged_up_to(storage, floor).await? {
-        state.keeping.keepers.release(|keeper, _| unseated.contains(&keeper));
-        tracing::warn!(
-            target: "chinwag::store",
-            local = %node.id(),
-            "an earlier version has purged on this storage, so pending hand-overs are given up",
-        );
-    }
-    Ok(())
-}
-
-/// Returns whether `storage` holds no tombstone up to `floor`. A purge that a voter has refused
-/// raises the floor too, but leaves its tombstones.
+/// Returns whether `storage` holds no tombstone up to `watermark`. A purge that a voter has refused
+/// raises the watermark too, but leaves its tombstones.
 async fn has_purged_up_to(
     storage: &dyn AnyStorage,
-    floor: Timestamp,
+    watermark: Timestamp,
 ) -> Result<bool, StorageError> {
     for keyspace in storage.keyspaces().await? {
         let mut after = None;
         loop {
             let mut entries = storage.scan(keyspace.clone(), after, BATCH_MAX).await?;
-            if entries.iter().any(|entry| entry.is_tombstone && entry.version.stamp <= floor) {
+            if entries.iter().any(|entry| entry.is_tombstone && entry.version.stamp <= watermark) {
                 return Ok(false);
             }
 

@@ -1,6 +1,6 @@
-//! [`GroupStanding`]: the replica's place in the group, and its knowledge of the other replicas.
+//! [`ReplicaStanding`]: the replica's place in the group, and its knowledge of the other replicas.
 //!
-//! To *stir* is to wake the tasks that wait for a change of the census.
+//! [`ReplicaStanding::notify_change`] wakes the tasks that wait for a change of the replica set.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 //!
@@ -8,9 +8,9 @@
 //!
 //! - `state` is durable: a change is saved before any task sees it (PROTOCOL.md §6.1.4). Once the
 //!   replica is open, only an [`Amendment`](amendment::Amendment) changes it, one at a time.
-//! - Each amendment that changes the state, and each report of a live peer, is followed by a stir.
+//! - Each amendment that changes the state, and each report of a live peer, wakes those tasks.
 //! - A peer's report is void once the membership shows another run of that peer.
-//! - Turns only rise, and a ready replica stays ready.
+//! - Sequence numbers only rise, and a ready replica stays ready.
 //!
 //! # Order of locks
 //!
@@ -37,26 +37,26 @@ use tokio::sync::futures::Notified;
 
 use super::disk::Disk;
 use super::error::{Failure, WriteError};
-use super::wire::{Freshness, FreshnessClaim, ReadTurn, Ticket};
+use super::wire::{PurgeToken, RawFreshness, Seqno};
 use super::{condition, members};
 use crate::model::config::Config;
 use crate::model::limits::CLOCK_LAST;
 use crate::model::{Logged, lock};
-use crate::roster::badge::{Badge, CatchUp};
-use crate::roster::census::{Census, Heard};
 use crate::roster::clocks::Clocks;
 use crate::roster::founding::Stance;
-use crate::roster::ledger::{LedgerClaim, Statement};
+use crate::roster::ledger::{PeerLedger, RawLedger};
 use crate::roster::old_copy::ComparedAt;
 use crate::roster::receipts::Receipts;
-use crate::roster::state::State;
-use crate::roster::{join, keeping, vetting};
+use crate::roster::replica_set::{PeerReport, ReplicaSet};
+use crate::roster::state::SavedState;
+use crate::roster::summary::{Phase, ReplicaSummary};
+use crate::roster::{join, registry, vetting};
 use crate::storage::any::StorageError;
 
 pub(super) use loading::load;
 
 /// A replica's saved state, and the reports of the other replicas.
-pub(crate) struct GroupStanding {
+pub(crate) struct ReplicaStanding {
     me: NodeId,
     node: WeakNode,
     config: Config,
@@ -65,19 +65,19 @@ pub(crate) struct GroupStanding {
     has_founded: AtomicBool,
     disk: Arc<Disk>,
     /// The state as it was last saved.
-    state: Mutex<Arc<State>>,
+    state: Mutex<Arc<SavedState>>,
     /// The lock held while `state` is changed and saved. The flag says that the stored marks may
     /// differ from `state`: it is true from the start of a save until a save succeeds.
     saving: tokio::sync::Mutex<bool>,
     /// The latest status that each other replica has reported about itself.
-    heard: Mutex<BTreeMap<NodeId, Heard>>,
+    heard: Mutex<BTreeMap<NodeId, PeerReport>>,
     clocks: Mutex<Clocks>,
     /// The shortest time in which each other replica has answered a request for its roots.
     round_trips: Mutex<BTreeMap<NodeId, Duration>>,
     receipts: Mutex<Receipts>,
     compared_at: Mutex<ComparedAt>,
-    /// The count of the latest turn.
-    turns: AtomicU64,
+    /// The count of the latest sequence number.
+    seqnos: AtomicU64,
     is_ready: AtomicBool,
     /// The voters for which the replica waits until it is ready.
     awaited: Mutex<BTreeSet<NodeId>>,
@@ -87,17 +87,18 @@ pub(crate) struct GroupStanding {
     is_entry_reported: Logged,
     /// Set once the wrong wall clock has been logged, so that the warning is not repeated.
     is_clock_reported: Logged,
-    stir: Notify,
+    change: Notify,
 }
 
-impl GroupStanding {
-    /// Creates the part from the `state` that [`load`] has returned. Turns start after `turns`.
+impl ReplicaStanding {
+    /// Creates the part from the `state` that [`load`] has returned. Sequence numbers start after
+    /// `seqnos`.
     pub(super) fn new(
         node: &Node,
         disk: Arc<Disk>,
         config: Config,
-        state: State,
-        turns: u64,
+        state: SavedState,
+        seqnos: u64,
     ) -> Self {
         let is_single = config.counted_min() <= 1;
         Self {
@@ -114,38 +115,38 @@ impl GroupStanding {
             round_trips: Mutex::default(),
             receipts: Mutex::default(),
             compared_at: Mutex::default(),
-            turns: AtomicU64::new(turns),
+            seqnos: AtomicU64::new(seqnos),
             is_ready: AtomicBool::new(false),
             awaited: Mutex::default(),
             is_advertised: Mutex::default(),
             is_entry_reported: Logged::default(),
             is_clock_reported: Logged::default(),
-            stir: Notify::new(),
+            change: Notify::new(),
         }
     }
 
     // ---- the saved state ----
 
-    /// Begins and saves the term of this start, as [`State::handle_start`] describes.
+    /// Begins and saves the session of this start, as [`SavedState::handle_start`] describes.
     /// `latest_write` is the greatest stamp of the replica's own stored documents.
-    pub(super) async fn begin_term(
+    pub(super) async fn begin_session(
         &self,
         node: &Node,
         latest_write: Timestamp,
     ) -> Result<(), StorageError> {
-        let mut state = State::clone(&self.state());
+        let mut state = SavedState::clone(&self.state());
         state.handle_start(Timestamp::at(node.now().wall), latest_write);
 
         // This also shows, before the first write, whether the storage waits.
-        let mark = state.keeping.to_mark(state.ledger.floor);
-        self.disk.call(|storage| storage.save_mark(keeping::MARK, mark)).await?;
+        let mark = state.registry.to_mark(state.ledger.watermark);
+        self.disk.call(|storage| storage.save_mark(registry::MARK, mark)).await?;
 
         *lock(&self.state) = Arc::new(state);
         Ok(())
     }
 
     /// Returns the state as it was last saved.
-    pub(crate) fn state(&self) -> Arc<State> {
+    pub(crate) fn state(&self) -> Arc<SavedState> {
         lock(&self.state).clone()
     }
 
@@ -183,14 +184,14 @@ impl GroupStanding {
     }
 
     /// Wakes the tasks that wait for a change of the state or of the live replicas.
-    pub(crate) fn stir(&self) {
-        self.stir.notify_waiters();
+    pub(crate) fn notify_change(&self) {
+        self.change.notify_waiters();
     }
 
-    /// Returns a future that completes after the next [`Self::stir`], even if the future is first
-    /// polled after that call.
-    pub(crate) fn stirred(&self) -> Notified<'_> {
-        self.stir.notified()
+    /// Returns a future that completes after the next [`Self::notify_change`], even if the future
+    /// is first polled after that call.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.change.notified()
     }
 
     // ---- founding ----
@@ -206,7 +207,7 @@ impl GroupStanding {
     pub(crate) fn existence(&self) -> Result<Existence, Failure> {
         // A lone replica that needs no permit serves already, and founds with its first write.
         let is_granted = self.permit.permission() == Permission::Granted;
-        if self.census(|census| census.lacks_store() && (is_granted || !census.is_alone()))? {
+        if self.replicas(|set| set.lacks_store() && (is_granted || !set.is_alone()))? {
             return Ok(Existence::Missing);
         }
 
@@ -216,7 +217,7 @@ impl GroupStanding {
 
     /// Returns the reason to wait, if the replica has found no store and awaits a permit.
     pub(crate) fn missing_permit(&self) -> Option<String> {
-        if !self.census(|census| census.awaits_permit()).ok()? {
+        if !self.replicas(|replicas| replicas.awaits_permit()).ok()? {
             return None;
         }
         Some(format!("it has not found the store; {}", Permit::ADVICE))
@@ -249,7 +250,7 @@ impl GroupStanding {
         }
 
         let mut reason = self.describe_awaited();
-        for remedy in self.census(|census| census.remedies()).unwrap_or_default() {
+        for remedy in self.replicas(|replicas| replicas.remedies()).unwrap_or_default() {
             reason += "; ";
             reason += remedy;
         }
@@ -272,35 +273,37 @@ impl GroupStanding {
 
     // ---- reports to other replicas ----
 
-    /// Returns the current badge: the phase, storage id and roster id that are sent with messages.
-    pub(crate) fn badge(&self) -> Badge {
+    /// Returns the current summary: the phase, storage id and roster id that are sent with
+    /// messages.
+    pub(crate) fn summary(&self) -> ReplicaSummary {
         let stance = self.stance();
         let state = lock(&self.state);
-        let catch_up = if self.is_ready() { CatchUp::Done } else { CatchUp::Pending };
-        state.badge(catch_up, stance)
+        let phase = if self.is_ready() { Phase::Ready } else { Phase::Behind };
+        state.summary(phase, stance)
     }
 
     /// Returns the ledger in wire form, and the value of the header `store` to send with it.
-    pub(crate) fn statement(&self) -> Result<(LedgerClaim, Vec<u8>), Failure> {
+    pub(crate) fn ledger(&self) -> Result<(RawLedger, Vec<u8>), Failure> {
         let state = self.state();
-        let claim = state.ledger.to_claim(self.disk.node()?.now().wall);
-        Ok((claim, state.ledger.header(state.join.is_joining)))
+        let raw = state.ledger.to_raw(self.disk.node()?.now().wall);
+        Ok((raw, state.ledger.header(state.join.is_joining)))
     }
 
-    /// Returns the sender information for an outgoing message with documents, with a new turn. Call
-    /// it before reading the documents or choosing their versions (PROTOCOL.md §6.5.2). `ticket`
-    /// comes from the receiver's `Stale` reply, if there was one.
-    pub(crate) fn freshness(&self, ticket: Option<Ticket>) -> Result<FreshnessClaim, Failure> {
-        let turn = self.turn()?;
-        let cleansed = lock(&self.state).ledger.cleansed;
-        Ok(Freshness { turn, cleansed, ticket: ticket.unwrap_or_default() }.into())
+    /// Returns the sender information for an outgoing message with documents, with a new sequence
+    /// number. Call it before reading the documents or choosing their versions (PROTOCOL.md
+    /// §6.5.2). `token` comes from the receiver's `Stale` reply, if there was one.
+    pub(crate) fn freshness(&self, token: Option<PurgeToken>) -> Result<RawFreshness, Failure> {
+        let seqno = self.seqno()?;
+        let generation = lock(&self.state).ledger.generation;
+        Ok(RawFreshness { seqno, generation: generation.into(), token: token.unwrap_or_default() })
     }
 
-    /// Allocates this replica's next turn. The node's epoch orders the turns of different runs.
-    pub(crate) fn turn(&self) -> Result<ReadTurn, Failure> {
+    /// Allocates this replica's next sequence number. The node's epoch orders the sequence numbers
+    /// of different runs.
+    pub(crate) fn seqno(&self) -> Result<Seqno, Failure> {
         let epoch = self.disk.node()?.epoch().get();
-        let count = self.turns.fetch_add(1, Ordering::Relaxed) + 1;
-        Ok(ReadTurn { epoch, count })
+        let count = self.seqnos.fetch_add(1, Ordering::Relaxed) + 1;
+        Ok(Seqno { epoch, count })
     }
 
     /// Returns the epoch, which names this run of the node, or 0 if the node has ended.
@@ -369,18 +372,18 @@ impl GroupStanding {
         self.node.upgrade().map_or_else(Vec::new, |node| members::replicas(&node))
     }
 
-    /// Calls `ask` with the current census. `ask` runs under the lock `heard`, so it must neither
-    /// take another census nor call [`Self::hear`].
-    pub(crate) fn census<T>(&self, ask: impl FnOnce(&Census<'_>) -> T) -> Result<T, Failure> {
-        Ok(self.census_of(&self.disk.node()?, &self.state(), ask))
+    /// Calls `ask` with the current replica set. `ask` runs under the lock `heard`, so it must
+    /// neither call this function again nor [`Self::hear`].
+    pub(crate) fn replicas<T>(&self, ask: impl FnOnce(&ReplicaSet<'_>) -> T) -> Result<T, Failure> {
+        Ok(self.replicas_in(&self.disk.node()?, &self.state(), ask))
     }
 
-    /// Calls `ask` like [`Self::census`], but with `state` in place of the saved state.
-    pub(crate) fn census_of<T>(
+    /// Calls `ask` like [`Self::replicas`], but with `state` in place of the saved state.
+    pub(crate) fn replicas_in<T>(
         &self,
         node: &Node,
-        state: &State,
-        ask: impl FnOnce(&Census<'_>) -> T,
+        state: &SavedState,
+        ask: impl FnOnce(&ReplicaSet<'_>) -> T,
     ) -> T {
         let view = node.members();
         let stance = self.stance();
@@ -389,16 +392,21 @@ impl GroupStanding {
         let peers = peers.collect();
 
         let data_center = view.local().data_center();
-        ask(&Census { state, config: &self.config, stance, data_center, peers })
+        ask(&ReplicaSet { state, config: &self.config, stance, data_center, peers })
     }
 
-    /// Records the latest badge of `peer`, and its ledger if `statement` has one. Then wakes
+    /// Returns [`ReplicaSet::is_alone`], or `false` if the replica is closed.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.replicas(|replicas| replicas.is_alone()).unwrap_or(false)
+    }
+
+    /// Records the latest summary of `peer`, and its `ledger` if it has sent one. Then wakes
     /// waiting tasks. Ignores a peer that is not a live member.
     pub(crate) fn hear(
         &self,
         peer: NodeId,
-        badge: Badge,
-        statement: Option<Arc<Statement>>,
+        summary: ReplicaSummary,
+        ledger: Option<Arc<PeerLedger>>,
     ) -> Result<(), Failure> {
         let view = self.disk.node()?.members();
         let was_joining = self.is_joining();
@@ -408,12 +416,12 @@ impl GroupStanding {
         let mut heard = lock(&self.heard);
         // The reports of peers that have died or restarted are void.
         heard.retain(|id, report| live_epoch(*id) == Some(report.epoch));
-        // Most messages have only a badge, so the ledger of an earlier one stays.
-        let statement = statement.or_else(|| heard.get(&peer)?.statement.clone());
-        heard.insert(peer, Heard { epoch, badge, statement, was_joining });
+        // Most messages have only a summary, so the ledger of an earlier one stays.
+        let ledger = ledger.or_else(|| heard.get(&peer)?.ledger.clone());
+        heard.insert(peer, PeerReport { epoch, summary, ledger, was_joining });
         drop(heard);
 
-        self.stir();
+        self.notify_change();
         Ok(())
     }
 
@@ -422,12 +430,10 @@ impl GroupStanding {
         if !members::has_met_others(node) {
             return false;
         }
-        self.census_of(node, &self.state(), |census| {
-            census.peers.iter().all(|peer| peer.statement().is_some())
-        })
+        self.replicas_in(node, &self.state(), |replicas| replicas.has_all_ledgers())
     }
 
-    /// Locks the record of the tombstones that each keeper is known to hold.
+    /// Locks the record of the tombstones that each participant is known to hold.
     pub(crate) fn receipts(&self) -> MutexGuard<'_, Receipts> {
         lock(&self.receipts)
     }

@@ -19,9 +19,9 @@ fn a_mark_is_read_as_it_was_written() {
     let mut ledger = ledger_of([3, 9]);
     ledger.note_left(node(3));
     ledger.remove(node(9));
-    ledger.raise_floor(stamp(5), |id| id == node(3));
-    ledger.own = Absence { generation: 4, horizon: stamp(2) };
-    ledger.cleansed = 3;
+    ledger.raise_watermark(stamp(5), |id| id == node(3));
+    ledger.own = MissedPurges { generation: 4, horizon: stamp(2) };
+    ledger.generation = 3;
     let mark = ledger.to_mark();
     assert_eq!(Ledger::from_mark(mark.clone()), Some(ledger));
     for len in 0..mark.len() {
@@ -36,23 +36,23 @@ fn a_mark_is_read_as_it_was_written() {
 #[test]
 fn no_generation_is_past_the_last_one() {
     let mut ledger = ledger_of([8]);
-    let last = Absence { generation: GENERATION_MAX, horizon: stamp(10) };
-    ledger.entry(node(8)).absence = last;
-    ledger.raise_floor(stamp(20), |_| false);
-    assert_eq!(ledger.get(node(8)).absence, Absence { horizon: stamp(20), ..last });
+    let last = MissedPurges { generation: GENERATION_MAX, horizon: stamp(10) };
+    ledger.entry(node(8)).missed = last;
+    ledger.raise_watermark(stamp(20), |_| false);
+    assert_eq!(ledger.get(node(8)).missed, MissedPurges { horizon: stamp(20), ..last });
 }
 
-/// The absence of an evicted entry is kept in the record that all unlisted nodes share.
+/// The missed purges of an evicted entry are kept in the record that all unlisted nodes share.
 #[test]
 fn a_full_ledger_makes_room() {
     let mut ledger = ledger_of(0..ROSTER_MAX as u64);
-    let absence = Absence { generation: 3, horizon: stamp(70) };
+    let missed = MissedPurges { generation: 3, horizon: stamp(70) };
     ledger.note_left(node(4));
     ledger.remove(node(8));
-    ledger.entry(node(8)).absence = absence;
+    ledger.entry(node(8)).missed = missed;
     ledger.note_running(node(5_000));
     assert!(!ledger.members.contains_key(&node(8)), "a removed one goes first");
-    assert_eq!((ledger.members.len(), ledger.get(node(8)).absence), (ROSTER_MAX, absence));
+    assert_eq!((ledger.members.len(), ledger.get(node(8)).missed), (ROSTER_MAX, missed));
 }
 
 /// PROTOCOL.md §6.9.4.

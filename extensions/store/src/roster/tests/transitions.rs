@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::document::Version;
-use crate::roster::keepers::TERM_BEFORE;
+use crate::roster::participants::SESSION_BEFORE;
 
 const START: WallTime = WallTime::from_nanos(0);
 
@@ -12,13 +12,13 @@ enum Stage {
     Entered,
     Intact,
     HandedOver,
-    Released,
+    Deregistered,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Restart,
-    FirstTerm,
+    FirstSession,
     Vote,
     Removal,
     HandOver,
@@ -29,100 +29,104 @@ enum Event {
     Review,
 }
 
-/// Replica 1, and the voter 2. Both have the same list of keepers after each event.
+/// Replica 1, and the voter 2. Both have the same list of participants after each event.
 struct Pair {
-    keeper: State,
-    voter: State,
+    participant: SavedState,
+    voter: SavedState,
 }
 
-fn new_replica(number: u64, storage: StorageId) -> State {
+fn new_replica(number: u64, storage: StorageId) -> SavedState {
     let join = JoinMark { is_joining: true, ..JoinMark::default() };
-    State::open(id(number), (Default::default(), None, join), None, storage)
+    SavedState::open(id(number), (Default::default(), None, join), None, storage)
 }
 
-/// Calls `ask` with the census of `state`. Its only peer is voter 3, which has the same roster.
-fn census<T>(state: &State, ask: impl FnOnce(&Census<'_>) -> T) -> T {
+/// Calls `ask` with the replica set of `state`. Its only peer is voter 3, which has the same
+/// roster.
+fn replicas<T>(state: &SavedState, ask: impl FnOnce(&ReplicaSet<'_>) -> T) -> T {
     let config = &Config::default();
-    let data_center = site(3);
+    let data_center = dc(3);
     let storage = voter(3).storage;
-    let badge =
-        Badge { phase: Phase::Ready, storage, ..state.badge(CatchUp::Done, Stance::default()) };
-    let heard = Heard { epoch: 1, badge, statement: None, was_joining: false };
-    let peer = Peer { id: id(3), data_center, says_joining: false, heard: Some(&heard) };
-    ask(&Census { state, config, stance: Stance::default(), data_center, peers: vec![peer] })
+    let summary = ReplicaSummary {
+        phase: Phase::Ready,
+        storage,
+        ..state.summary(Phase::Ready, Stance::default())
+    };
+    let heard = PeerReport { epoch: 1, summary, ledger: None, was_joining: false };
+    let peer = LivePeer { id: id(3), data_center, says_joining: false, heard: Some(&heard) };
+    ask(&ReplicaSet { state, config, stance: Stance::default(), data_center, peers: vec![peer] })
 }
 
-fn review(state: &mut State, wall: WallTime) {
-    *state = census(state, |census| census.reviewed(wall, &[]));
+fn review(state: &mut SavedState, wall: WallTime) {
+    *state = replicas(state, |replicas| replicas.reviewed(wall, &[]));
 }
 
 impl Pair {
     fn at(stage: Stage) -> Self {
-        let [keeper, voter] = [1, 2].map(|number| new_replica(number, voter(number).storage));
-        let mut pair = Self { keeper, voter };
-        pair.voter.begin_first_term(START);
+        let [participant, voter] = [1, 2].map(|number| new_replica(number, voter(number).storage));
+        let mut pair = Self { participant, voter };
+        pair.voter.begin_first_session(START);
         // The first event gives both replicas a roster. Each further event leads to the next stage.
         let events =
-            [Event::Removal, Event::FirstTerm, Event::Vote, Event::HandOver, Event::Removal];
+            [Event::Removal, Event::FirstSession, Event::Vote, Event::HandOver, Event::Removal];
         events[..=stage as usize].iter().for_each(|event| pair.handle(*event));
         pair
     }
 
     fn set_voters(&mut self, voters: &[u64]) {
-        let next = roster(self.voter.roster().id().number + 1, ORIGIN, voters);
-        self.keeper.handle_roster(&next);
+        let next = roster(self.voter.roster().id().number + 1, LINEAGE, voters);
+        self.participant.handle_roster(&next);
         self.voter.handle_roster(&next);
     }
 
     fn handle(&mut self, event: Event) {
         match event {
             Event::Restart => {
-                self.keeper.handle_start(Timestamp::from_raw(5), Timestamp::default());
+                self.participant.handle_start(Timestamp::from_raw(5), Timestamp::default());
             }
-            Event::FirstTerm => self.keeper.begin_first_term(START),
+            Event::FirstSession => self.participant.begin_first_session(START),
             Event::Vote => {
                 self.set_voters(&[1, 2, 3]);
-                self.keeper.finish_joining();
+                self.participant.finish_joining();
             }
             Event::Removal => self.set_voters(&[2, 3]),
-            Event::HandOver => self.keeper.note_hand_over(Timestamp::at(START), Intent::Leave),
+            Event::HandOver => self.participant.note_hand_over(Timestamp::at(START), Intent::Leave),
             Event::Forget => self.voter.forget(id(1)),
             Event::EmptyDisk => {
                 self.meet(new_replica(1, StorageId(5)), |state| review(state, START));
             }
-            Event::NewId => self.meet(new_replica(4, voter(1).storage), State::finish_joining),
+            Event::NewId => self.meet(new_replica(4, voter(1).storage), SavedState::finish_joining),
             Event::HoursAway(hours) => {
                 review(&mut self.voter, WallTime::from_nanos(nanos(HOUR * hours)));
             }
-            Event::Review => review(&mut self.keeper, START),
+            Event::Review => review(&mut self.participant, START),
         }
-        self.voter.handle_keepers(self.keeper.keepers().records().collect());
+        self.voter.handle_records(self.participant.participants().records().collect());
         review(&mut self.voter, START);
-        self.keeper.handle_keepers(self.voter.keepers().records().collect());
+        self.participant.handle_records(self.voter.participants().records().collect());
     }
 
-    /// Copies the voter's state to `other`, runs `act` on it, and merges its keepers into the
+    /// Copies the voter's state to `other`, runs `act` on it, and merges its participants into the
     /// voter.
-    fn meet(&mut self, mut other: State, act: fn(&mut State)) {
+    fn meet(&mut self, mut other: SavedState, act: fn(&mut SavedState)) {
         other.handle_roster(self.voter.roster());
-        other.handle_keepers(self.voter.keepers().records().collect());
+        other.handle_records(self.voter.participants().records().collect());
         act(&mut other);
-        self.voter.handle_keepers(other.keepers().records().collect());
+        self.voter.handle_records(other.participants().records().collect());
     }
 
     fn stage(&self) -> Stage {
-        match self.keeper.own_record() {
-            record if record.term == TERM_BEFORE => Stage::New,
-            record if record.released == record.term => Stage::Released,
-            record if record.handed_over == record.term => Stage::HandedOver,
-            record if record.admission.term > record.released => Stage::Intact,
+        match self.participant.own_record() {
+            record if record.session == SESSION_BEFORE => Stage::New,
+            record if record.deregistered == record.session => Stage::Deregistered,
+            record if record.handed_over == record.session => Stage::HandedOver,
+            record if record.promotion.session > record.deregistered => Stage::Intact,
             _ => Stage::Entered,
         }
     }
 }
 
 /// The columns say whether purges wait for the replica, whether its hand-over is pending, whether
-/// its own writes are exempt from the purge floor, and whether all its documents are.
+/// its own writes are exempt from the watermark, and whether all its documents are.
 #[test]
 fn each_state_has_its_effects() {
     for (stage, expected) in [
@@ -130,19 +134,19 @@ fn each_state_has_its_effects() {
         (Stage::Entered, [true, true, true, false]),
         (Stage::Intact, [true; 4]),
         (Stage::HandedOver, [true, false, true, true]),
-        (Stage::Released, [false; 4]),
+        (Stage::Deregistered, [false; 4]),
     ] {
         let mut pair = Pair::at(stage);
         assert_eq!(pair.stage(), stage);
-        pair.keeper.start_joining();
+        pair.participant.start_joining();
         let voter = &pair.voter;
-        let badge = pair.keeper.badge(CatchUp::Pending, Stance::default());
-        let spares_all = voter.floor_for(id(1), &badge, 0).is_none();
+        let summary = pair.participant.summary(Phase::Behind, Stance::default());
+        let spares_all = voter.watermark_for(id(1), &summary, 0).is_none();
         let write = Version { stamp: Timestamp::from_raw(9), node: id(1) };
-        let spares_own = spares_all || voter.is_unsettled_at(id(1), &badge, write);
-        let is_pending = census(voter, |census| census.pending_hand_overs() == [id(1)]);
+        let spares_own = spares_all || voter.is_unsettled_at(id(1), &summary, write);
+        let is_pending = replicas(voter, |replicas| replicas.pending_hand_overs() == [id(1)]);
         assert_eq!(
-            [voter.keepers().contains(id(1)), is_pending, spares_own, spares_all],
+            [voter.participants().contains(id(1)), is_pending, spares_own, spares_all],
             expected,
             "{stage:?}"
         );
@@ -155,27 +159,27 @@ fn each_event_leads_to_its_state() {
     use Stage::*;
     let rows: &[(Stage, &[Event], Stage)] = &[
         (New, &[Restart, Review], New),
-        (New, &[FirstTerm], Entered),
+        (New, &[FirstSession], Entered),
         (Entered, &[Restart], Entered),
         (Entered, &[Vote], Intact),
-        (Entered, &[HandOver], Released),
-        (Entered, &[Forget], Released),
-        (Entered, &[EmptyDisk], Released),
-        (Entered, &[HoursAway(168)], Released),
+        (Entered, &[HandOver], Deregistered),
+        (Entered, &[Forget], Deregistered),
+        (Entered, &[EmptyDisk], Deregistered),
+        (Entered, &[HoursAway(168)], Deregistered),
         (Intact, &[Restart], Intact),
         (Intact, &[Removal, HoursAway(167)], Intact),
         (Intact, &[HoursAway(168)], Intact),
         (Intact, &[HandOver], HandedOver),
-        (Intact, &[Removal, HandOver], Released),
-        (Intact, &[Forget], Released),
-        (Intact, &[EmptyDisk], Released),
-        (Intact, &[Removal, HoursAway(168)], Released),
-        (Intact, &[NewId], Released),
+        (Intact, &[Removal, HandOver], Deregistered),
+        (Intact, &[Forget], Deregistered),
+        (Intact, &[EmptyDisk], Deregistered),
+        (Intact, &[Removal, HoursAway(168)], Deregistered),
+        (Intact, &[NewId], Deregistered),
         (Intact, &[Removal, Forget, Review], Entered),
         (HandedOver, &[Restart], Intact),
-        (HandedOver, &[Removal], Released),
-        (Released, &[Review], Released),
-        (Released, &[Restart], Entered),
+        (HandedOver, &[Removal], Deregistered),
+        (Deregistered, &[Review], Deregistered),
+        (Deregistered, &[Restart], Entered),
     ];
     for (from, events, to) in rows {
         let mut pair = Pair::at(*from);
@@ -192,14 +196,12 @@ fn a_replica_first_votes_when_a_majority_holds_its_record() {
     {
         let mut pair = Pair::at(Stage::New);
         pair.set_voters(voters);
-        assert!(!census(&pair.keeper, |census| census.is_known_as_keeper()), "it is new");
-        pair.handle(Event::FirstTerm);
-        pair.keeper
-            .keeping
-            .keepers
-            .release(|keeper, _| is_forgotten && [id(2), id(4)].contains(&keeper.id));
+        assert!(!replicas(&pair.participant, |replicas| replicas.is_record_spread()), "it is new");
+        pair.handle(Event::FirstSession);
+        pair.participant
+            .deregister(|participant, _| is_forgotten && [id(2), id(4)].contains(&participant.id));
         assert_eq!(
-            census(&pair.keeper, |census| census.is_known_as_keeper()),
+            replicas(&pair.participant, |replicas| replicas.is_record_spread()),
             may_vote,
             "{voters:?}"
         );
@@ -210,13 +212,13 @@ fn a_replica_first_votes_when_a_majority_holds_its_record() {
 #[test]
 fn a_new_replica_is_no_founder() {
     let mut state = empty();
-    state.handle_roster(&roster(7, ORIGIN, &[1, 2, 3]));
-    assert!(state.is_seated() && !state.is_voting());
+    state.handle_roster(&roster(7, LINEAGE, &[1, 2, 3]));
+    assert!(state.is_in_roster() && !state.is_voting());
 }
 
 /// PROTOCOL.md §6.5.3. Only the voters 1 and 3 are live.
 #[test]
 fn only_a_majority_purges() {
-    assert!(census(&holding(&[1, 2, 3]), |census| census.may_purge()));
-    assert!(!census(&holding(&[1, 2, 3, 4]), |census| census.may_purge()));
+    assert!(replicas(&holding(&[1, 2, 3]), |replicas| replicas.may_purge()));
+    assert!(!replicas(&holding(&[1, 2, 3, 4]), |replicas| replicas.may_purge()));
 }

@@ -14,13 +14,13 @@ use crate::model::lock;
 /// The file of a storage. Only one thread may write to it or recover it at a time.
 pub(super) struct StoreFile {
     /// Only a reopening locks this for writing, so reads wait for it and do not fail.
-    state: RwLock<State>,
+    state: RwLock<FileState>,
     /// The error for calls after a failure of the disk.
     refusal: Mutex<Option<RedbError>>,
     pacing: Pacing,
 }
 
-enum State {
+enum FileState {
     Open(Database),
     /// The last reopening has lacked space.
     Full(FullFile),
@@ -31,7 +31,7 @@ enum State {
 impl StoreFile {
     pub(super) fn new(database: Database, pacing: Pacing) -> Result<Self, RedbError> {
         let database = finish_opening(database)?;
-        let state = RwLock::new(State::Open(database));
+        let state = RwLock::new(FileState::Open(database));
         Ok(Self { state, refusal: Mutex::default(), pacing })
     }
 
@@ -46,7 +46,7 @@ impl StoreFile {
         &self,
         read: impl FnOnce(&Database) -> Result<T, redb::Error>,
     ) -> Result<T, RedbError> {
-        let State::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
+        let FileState::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
         if !database.is_merely_full() {
             self.check()?;
         }
@@ -68,7 +68,7 @@ impl StoreFile {
             return Err(error);
         }
 
-        let State::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
+        let FileState::Open(database) = &*self.state() else { return Err(RedbError::Failed) };
         match write(database).map_err(RedbError::of_redb).inspect_err(|error| self.note(error)) {
             // The write has run, so its error must not claim that it had no effect.
             Err(RedbError::Failed) => Err(io::Error::other(RedbError::Failed).into()),
@@ -79,17 +79,17 @@ impl StoreFile {
     /// Opens the file again if its disk was full and has room now. Succeeds if it takes writes.
     pub(super) fn recover(&self) -> Result<(), RedbError> {
         let file = match &*self.state() {
-            State::Open(database) => {
+            FileState::Open(database) => {
                 let Some(file) = database.full_file() else { return self.check() };
                 self.check_path(&file)?;
                 file.check_room()?;
                 file
             }
-            State::Full(file) => {
+            FileState::Full(file) => {
                 self.check_path(file)?;
                 file.clone()
             }
-            State::Broken(error) => return Err(error.clone()),
+            FileState::Broken(error) => return Err(error.clone()),
         };
 
         self.pacing.run(|| self.reopen(&file))?
@@ -107,12 +107,12 @@ impl StoreFile {
     /// Closes the database and opens `file` again. Writes stay refused unless that succeeds.
     fn reopen(&self, file: &FullFile) -> Result<(), RedbError> {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
-        *state = State::Full(file.clone()); // closes the database
+        *state = FileState::Full(file.clone()); // closes the database
 
         match file.reopen().map_err(RedbError::of_file).and_then(finish_opening) {
             Ok(database) => {
                 let space = database.check_space();
-                *state = State::Open(database);
+                *state = FileState::Open(database);
                 // Writes stay refused while the disk is full, or they would use up the reserve.
                 space.map_err(RedbError::of_redb)?;
                 *lock(&self.refusal) = None;
@@ -121,7 +121,7 @@ impl StoreFile {
             Err(error) => {
                 *lock(&self.refusal) = Some(RedbError::Failed);
                 if !error.is_recoverable() {
-                    *state = State::Broken(error.clone());
+                    *state = FileState::Broken(error.clone());
                 }
                 Err(error)
             }
@@ -129,11 +129,11 @@ impl StoreFile {
     }
 
     pub(super) fn is_merely_full(&self) -> bool {
-        matches!(&*self.state(), State::Open(database) if database.is_merely_full())
+        matches!(&*self.state(), FileState::Open(database) if database.is_merely_full())
     }
 
     pub(super) fn warn_if_deleted(&self) {
-        if let State::Open(database) = &*self.state()
+        if let FileState::Open(database) = &*self.state()
             && let Some(warning) = database.take_warning()
         {
             tracing::warn!(target: "chinwag::store", "{warning}");
@@ -147,7 +147,7 @@ impl StoreFile {
         }
     }
 
-    fn state(&self) -> RwLockReadGuard<'_, State> {
+    fn state(&self) -> RwLockReadGuard<'_, FileState> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 }

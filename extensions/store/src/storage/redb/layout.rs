@@ -1,4 +1,4 @@
-//! The layout of the file: four tables, read by [`Reader`] and written by [`Tables`].
+//! The layout of the file: four tables, read by [`TableReader`] and written by [`Tables`].
 //!
 //! Versions and values are in separate tables, so that the scan at startup and the version check
 //! before a write read no values.
@@ -19,15 +19,15 @@ use crate::model::key::Key;
 pub(super) const FORMAT: u64 = 1;
 
 /// The table key of a document: its keyspace's name, then its key.
-type Place = (&'static str, &'static [u8]);
+type RowKey = (&'static str, &'static [u8]);
 /// A document's row in the versions table: its timestamp, its writer's node id, and whether it is a
 /// tombstone.
 type StoredVersion = (u64, u64, bool);
 
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-store");
-const VERSIONS: TableDefinition<'static, Place, StoredVersion> = TableDefinition::new("versions");
+const VERSIONS: TableDefinition<'static, RowKey, StoredVersion> = TableDefinition::new("versions");
 /// The table of document values. A tombstone (a deleted key) has no row here.
-const VALUES: TableDefinition<'static, Place, &[u8]> = TableDefinition::new("values");
+const VALUES: TableDefinition<'static, RowKey, &[u8]> = TableDefinition::new("values");
 const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
 
 const FORMAT_ENTRY: &str = "format";
@@ -44,15 +44,15 @@ pub(super) fn with_cache(cache_len: usize) -> Layout {
 /// one. Fails if the version differs or the tables belong to another program.
 fn prepare(database: &Database) -> Result<(), Error> {
     match contents(database)? {
-        Contents::Nothing => Ok(create_tables(database)?),
-        Contents::Store { format: FORMAT } => Ok(()),
-        Contents::Store { format } => Err(Error::Format { found: format, known: FORMAT }),
-        Contents::Foreign => Err(Error::Foreign),
+        TableKind::Nothing => Ok(create_tables(database)?),
+        TableKind::Store { format: FORMAT } => Ok(()),
+        TableKind::Store { format } => Err(Error::Format { found: format, known: FORMAT }),
+        TableKind::Foreign => Err(Error::Foreign),
     }
 }
 
 /// The kind of tables that a database has.
-enum Contents {
+enum TableKind {
     Nothing,
     Store {
         format: u64,
@@ -61,19 +61,19 @@ enum Contents {
     Foreign,
 }
 
-fn contents(database: &Database) -> Result<Contents, redb::Error> {
+fn contents(database: &Database) -> Result<TableKind, redb::Error> {
     let reads = database.begin_read()?;
     let mut tables = reads.list_tables()?;
     if tables.any(|table| table.name() == HEAD.name()) {
         let found = reads.open_table(HEAD)?.get(FORMAT_ENTRY)?.map(|found| found.value());
-        return Ok(found.map_or(Contents::Foreign, |format| Contents::Store { format }));
+        return Ok(found.map_or(TableKind::Foreign, |format| TableKind::Store { format }));
     }
 
     // Without the table `HEAD`, any other table belongs to another program.
     if reads.list_tables()?.next().is_some() || reads.list_multimap_tables()?.next().is_some() {
-        return Ok(Contents::Foreign);
+        return Ok(TableKind::Foreign);
     }
-    Ok(Contents::Nothing)
+    Ok(TableKind::Nothing)
 }
 
 fn create_tables(database: &Database) -> Result<(), redb::Error> {
@@ -118,12 +118,12 @@ pub(super) fn is_nearly_empty(reads: &ReadTransaction, len: u64) -> Result<bool,
 }
 
 /// A read-only snapshot of the documents in redb, from one read transaction.
-pub(super) struct Reader {
-    versions: ReadOnlyTable<Place, StoredVersion>,
-    values: ReadOnlyTable<Place, &'static [u8]>,
+pub(super) struct TableReader {
+    versions: ReadOnlyTable<RowKey, StoredVersion>,
+    values: ReadOnlyTable<RowKey, &'static [u8]>,
 }
 
-impl Reader {
+impl TableReader {
     pub(super) fn new(reads: &ReadTransaction) -> Result<Self, redb::Error> {
         Ok(Self { versions: reads.open_table(VERSIONS)?, values: reads.open_table(VALUES)? })
     }
@@ -204,8 +204,8 @@ pub(super) fn mark(reads: &ReadTransaction, name: &str) -> Result<Option<Bytes>,
 
 /// The store's tables, opened in one write transaction.
 pub(super) struct Tables<'a> {
-    versions: Table<'a, Place, StoredVersion>,
-    values: Table<'a, Place, &'static [u8]>,
+    versions: Table<'a, RowKey, StoredVersion>,
+    values: Table<'a, RowKey, &'static [u8]>,
     marks: Table<'a, &'static str, &'static [u8]>,
 }
 

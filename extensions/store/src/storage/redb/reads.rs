@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use chinwag::Bytes;
 use redb::Error;
 
-use super::layout::{self, Reader};
+use super::layout::{self, TableReader};
 use super::recent::Database;
 use crate::model::document::{Document, Entry, Version};
 use crate::model::key::Key;
@@ -16,7 +16,7 @@ use crate::storage::collect_within;
 pub(super) fn keyspaces(database: &Database) -> Result<Vec<String>, Error> {
     let mut candidates = BTreeSet::new();
     let reads = database.read(|recent| candidates.extend(recent.keyspaces.keys().cloned()))?;
-    candidates.extend(Reader::new(&reads)?.keyspaces()?);
+    candidates.extend(TableReader::new(&reads)?.keyspaces()?);
 
     // The journal may have removed all keys of a candidate.
     let mut names = Vec::new();
@@ -59,7 +59,7 @@ pub(super) fn scan(
 
     // A change in the journal replaces the key's row in the tables.
     let is_unchanged = |key: &Key| !changed.contains_key(key);
-    let mut entries = Reader::new(&reads)?.scan(keyspace, after, max, is_unchanged)?;
+    let mut entries = TableReader::new(&reads)?.scan(keyspace, after, max, is_unchanged)?;
     for (key, found) in changed {
         if let Some((version, is_tombstone)) = found {
             entries.push(Entry { key, version, is_tombstone });
@@ -85,7 +85,7 @@ pub(super) fn documents(
         version: document.version,
         value: document.value.as_deref().map(Bytes::copy_from_slice),
     };
-    collect_within(look_up(database, &places, copy, Reader::get)?, len_max)
+    collect_within(look_up(database, &places, copy, TableReader::get)?, len_max)
 }
 
 /// Returns the version of each key, which is given with its keyspace.
@@ -93,7 +93,7 @@ pub(super) fn versions(
     database: &Database,
     places: &[(&str, &Key)],
 ) -> Result<Vec<Option<Version>>, Error> {
-    look_up(database, places, |document| document.version, Reader::version)?.collect()
+    look_up(database, places, |document| document.version, TableReader::version)?.collect()
 }
 
 pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, Error> {
@@ -112,7 +112,7 @@ fn look_up<T>(
     database: &Database,
     places: &[(&str, &Key)],
     from_journal: impl Fn(&Document) -> T,
-    from_tables: impl Fn(&Reader, &str, &Key) -> Result<Option<T>, Error>,
+    from_tables: impl Fn(&TableReader, &str, &Key) -> Result<Option<T>, Error>,
 ) -> Result<impl Iterator<Item = Result<Option<T>, Error>>, Error> {
     let mut changes = vec![None; places.len()];
     let reads = database.read(|recent| {
@@ -124,7 +124,7 @@ fn look_up<T>(
         }
     })?;
 
-    let reader = Reader::new(&reads)?;
+    let reader = TableReader::new(&reads)?;
     Ok(changes.into_iter().zip(places).map(move |(change, (keyspace, key))| match change {
         Some(document) => Ok(document.as_ref().map(&from_journal)),
         None => from_tables(&reader, keyspace, key),

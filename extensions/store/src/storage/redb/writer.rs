@@ -7,7 +7,7 @@ use async_channel::{Receiver, Sender};
 use chinwag::Bytes;
 
 use super::error::RedbError;
-use super::lease::Lease;
+use super::handle::FileHandle;
 use super::reads;
 use super::recent::{self, Database};
 use crate::model::document::{Document, Version};
@@ -104,17 +104,17 @@ impl Write {
 
 /// Starts the writer thread and returns the sender of its queue, which holds `jobs_max` jobs. The
 /// thread ends when all senders are dropped and the queue is empty.
-pub(super) fn start(lease: Lease, jobs_max: usize) -> Result<Sender<Job>, RedbError> {
+pub(super) fn start(handle: FileHandle, jobs_max: usize) -> Result<Sender<Job>, RedbError> {
     let (sends, jobs) = async_channel::bounded(jobs_max);
     // A dedicated thread, because `Runtime` cannot run blocking work. It ends with the storage.
-    thread::Builder::new().name("chinwag-redb".to_owned()).spawn(move || run(&lease, &jobs))?;
+    thread::Builder::new().name("chinwag-redb".to_owned()).spawn(move || run(&handle, &jobs))?;
     Ok(sends)
 }
 
-fn run(lease: &Lease, jobs: &Receiver<Job>) {
+fn run(handle: &FileHandle, jobs: &Receiver<Job>) {
     while let Ok(first) = jobs.recv_blocking() {
-        perform(lease, gather(first, jobs));
-        lease.warn_if_deleted();
+        perform(handle, gather(first, jobs));
+        handle.warn_if_deleted();
     }
 }
 
@@ -122,12 +122,12 @@ fn run(lease: &Lease, jobs: &Receiver<Job>) {
 ///
 /// A replica tests a failed storage by saving a mark each second. So a mark first tries to recover
 /// the file, and gets the error of that attempt. This also works through a user's wrapper.
-pub(super) fn perform(lease: &Lease, group: Vec<Job>) {
+pub(super) fn perform(handle: &FileHandle, group: Vec<Job>) {
     let is_mark = |job: &Job| matches!(job.write, Write::Mark { .. });
-    let is_test = lease.check().is_err() && group.iter().any(is_mark);
-    let recovered = if is_test { lease.recover() } else { Ok(()) };
+    let is_test = handle.check().is_err() && group.iter().any(is_mark);
+    let recovered = if is_test { handle.recover() } else { Ok(()) };
 
-    let done = lease.write(|database| commit(database, &group));
+    let done = handle.write(|database| commit(database, &group));
     for job in group {
         let result = if is_mark(&job) && recovered.is_err() { &recovered } else { &done };
         // Sending fails if the caller has stopped waiting. The write's outcome stands anyway.

@@ -26,20 +26,20 @@ impl Exchange<'_> {
             let held =
                 replica.documents.index(name, |index| index.documents() + index.tombstones());
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
-            let ticket = replica.documents.ticket()?;
+            let token = replica.documents.token()?;
             let scan = Scan { keyspace: name.to_owned(), after: from, held: held as u64 };
             let reply = self.transfer.ask(&scan).await?;
 
             let documents =
                 wire::documents_up_to(SCANNED_MAX, &reply.documents, &replica.bounds()?);
             let documents = replica.checked(documents)?;
-            let origin = replica.checked(reply.origin.check_answer(ticket))?;
+            let freshness = replica.checked(reply.freshness.check_answer(token))?;
             let last = replica.checked(last_of(&reply, after.as_ref()))?;
             replica.counters().source_keys = reply.total.to_native();
 
             let mut is_stale = false;
             for part in documents.chunks(BATCH_MAX) {
-                match self.transfer.take(name, origin, part.to_vec()).await? {
+                match self.transfer.take(name, freshness, part.to_vec()).await? {
                     ReplicateReply::Kept { .. } => replica.counters().copied += part.len() as u64,
                     ReplicateReply::Stale { .. } => is_stale = true,
                     _ => return Err(not_allowed("to take in what it gave")),

@@ -9,29 +9,35 @@ use super::transfer::TOO_LONG;
 use super::*;
 use crate::limits::EXCHANGE_TIMEOUTS_MAX;
 use crate::replica::wire::{
-    Compared, Doc, Fetch, Fetched, FreshnessClaim, ReadTurn, Replicate, Roots, RootsReply, Scan,
-    Scanned, Ticket,
+    Compared, Doc, Fetch, Fetched, PurgeToken, RawFreshness, Replicate, Roots, RootsReply, Scan,
+    Scanned, Seqno,
 };
-use crate::roster::badge;
-use crate::roster::claims::later;
 use crate::roster::ledger::{self, Ledger};
+use crate::roster::raw::later;
+use crate::roster::summary;
 use crate::{Consistency, Document, MemoryStorage, Storage, Store, StoreExtension};
 
-/// Returns the badge of a fake peer in `phase`, which has the roster and the keepers of `store`.
-fn badge_beside(store: &Store, phase: Phase) -> Badge {
-    Badge { phase, storage: StorageId(2), term: 0, ..store.shared.replica.standing.badge() }
+/// Returns the summary of a fake peer in `phase`, which has the roster and the participants of
+/// `store`.
+fn summary_beside(store: &Store, phase: Phase) -> ReplicaSummary {
+    ReplicaSummary {
+        phase,
+        storage: StorageId(2),
+        session: 0,
+        ..store.shared.replica.standing.summary()
+    }
 }
 
-/// Sets that badge on the reply to `cx`.
-fn show_badge(cx: &Context, store: &Store, phase: Phase) {
-    cx.set_header(badge::HEADER, &badge_beside(store, phase).to_header()).expect("it is short");
+/// Sets that summary on the reply to `cx`.
+fn attach_summary(cx: &Context, store: &Store, phase: Phase) {
+    cx.set_header(summary::HEADER, &summary_beside(store, phase).to_header()).expect("it is short");
 }
 
 /// Returns the answer to `Scan` that leaves all documents to the comparison.
 fn nothing_scanned() -> Scanned {
-    let turn = ReadTurn { epoch: 1, count: 1 }.into();
-    let origin = FreshnessClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
-    Scanned { origin, documents: Vec::new(), last: None, total: 0 }
+    let seqno = Seqno { epoch: 1, count: 1 };
+    let freshness = RawFreshness { seqno, generation: 0.into(), token: PurgeToken::default() };
+    Scanned { freshness, documents: Vec::new(), last: None, total: 0 }
 }
 
 /// How a peer answers wrongly.
@@ -74,7 +80,7 @@ impl Service for Liar {
 
 impl Handler<Roots> for Liar {
     async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        show_badge(cx, &self.1, Phase::Ready);
+        attach_summary(cx, &self.1, Phase::Ready);
         let count = if matches!(self.0, Lie::Keyspaces) { KEYSPACES_HELD_MAX + 1 } else { 1 };
         let name = |at: usize| {
             if matches!(self.0, Lie::Name) {
@@ -86,7 +92,7 @@ impl Handler<Roots> for Liar {
             }
         };
         Ok(RootsReply {
-            roster: Ledger::default().to_claim(WallTime::from_nanos(0)),
+            ledger: Ledger::default().to_raw(WallTime::from_nanos(0)),
             roots: (0..count).map(|at| (name(at), 7)).collect(),
         })
     }
@@ -94,7 +100,7 @@ impl Handler<Roots> for Liar {
 
 impl Handler<Compare> for Liar {
     async fn handle(&self, cx: &Context, asked: View<Compare>) -> Result<Vec<Compared>, Status> {
-        show_badge(cx, &self.1, Phase::Ready);
+        attach_summary(cx, &self.1, Phase::Ready);
         Ok(match self.0 {
             Lie::Answers => Vec::new(),
             Lie::Sums => vec![Compared::Children(vec![1; 15]); asked.ranges.len()],
@@ -119,14 +125,14 @@ impl Handler<Compare> for Liar {
 
 impl Handler<Scan> for Liar {
     async fn handle(&self, cx: &Context, _: View<Scan>) -> Result<Scanned, Status> {
-        show_badge(cx, &self.1, Phase::Ready);
+        attach_summary(cx, &self.1, Phase::Ready);
         Ok(nothing_scanned())
     }
 }
 
 impl Handler<Fetch> for Liar {
     async fn handle(&self, cx: &Context, _: View<Fetch>) -> Result<Fetched, Status> {
-        show_badge(cx, &self.1, Phase::Ready);
+        attach_summary(cx, &self.1, Phase::Ready);
         let stamp = if matches!(self.0, Lie::Documents) { 0_u64 } else { 5 };
         let more = match self.0 {
             Lie::Beyond => Some((9, None)),
@@ -134,9 +140,9 @@ impl Handler<Fetch> for Liar {
             _ => None,
         };
         let documents = vec![Doc { key: vec![1], stamp: stamp.into(), node: 1, value: None }];
-        let turn = ReadTurn { epoch: 1, count: 1 }.into();
-        let origin = FreshnessClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
-        Ok(Fetched { origin, documents, more })
+        let seqno = Seqno { epoch: 1, count: 1 };
+        let freshness = RawFreshness { seqno, generation: 0.into(), token: PurgeToken::default() };
+        Ok(Fetched { freshness, documents, more })
     }
 }
 
@@ -203,13 +209,12 @@ fn a_replica_that_refuses_everything_holds_up_nobody() {
         let one = open(&nodes[0]).await;
         let two = open(&nodes[1]).await;
         world.run_for(secs(20)).await;
-        let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
-        let origin =
-            FreshnessClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
+        let seqno = Seqno { epoch: nodes[2].epoch().get(), count: 1 };
+        let freshness = RawFreshness { seqno, generation: 0.into(), token: PurgeToken::default() };
         let doc = Doc { key: vec![1], stamp: 7.into(), node: 3, value: Some(vec![7]) };
-        let message = Replicate { origin, keyspace: "k".into(), documents: vec![doc] };
+        let message = Replicate { freshness, keyspace: "k".into(), documents: vec![doc] };
         let client = nodes[2].client::<StoreService>(1);
-        peers::send(&client, &message, badge_beside(&one, Phase::Ready)).await.expect("taken");
+        peers::send(&client, &message, summary_beside(&one, Phase::Ready)).await.expect("taken");
         assert_eq!(one.stats().documents, 1);
         world.run_for(secs(10)).await;
         assert_eq!(two.stats().documents, 1, "{:?}", two.stats());
@@ -232,9 +237,8 @@ fn a_document_of_tomorrow_waits_alone() {
         };
         let one = open(&nodes[0]).await;
         world.run_for(secs(5)).await;
-        let turn = ReadTurn { epoch: nodes[2].epoch().get(), count: 1 };
-        let origin =
-            FreshnessClaim { turn: turn.into(), cleansed: 0.into(), ticket: Ticket::default() };
+        let seqno = Seqno { epoch: nodes[2].epoch().get(), count: 1 };
+        let freshness = RawFreshness { seqno, generation: 0.into(), token: PurgeToken::default() };
         let tomorrow = later(nodes[0].now().wall, crate::model::limits::STAMP_AHEAD_MAX);
         let doc = |key: u8, stamp: u64| Doc {
             key: vec![key],
@@ -243,9 +247,9 @@ fn a_document_of_tomorrow_waits_alone() {
             value: Some(vec![key]),
         };
         let documents = vec![doc(1, 7), doc(2, tomorrow.get()), doc(3, 7)];
-        let message = Replicate { origin, keyspace: "k".into(), documents };
+        let message = Replicate { freshness, keyspace: "k".into(), documents };
         let client = nodes[2].client::<StoreService>(1);
-        peers::send(&client, &message, badge_beside(&one, Phase::Ready)).await.expect("taken");
+        peers::send(&client, &message, summary_beside(&one, Phase::Ready)).await.expect("taken");
         assert_eq!(one.stats().documents, 3);
         // With its clock 30 s behind, host 1 sees document 2 as beyond `STAMP_AHEAD_MAX`.
         world.now_goes_wrong().lasting(secs(60)).clock(1, chinwag_sim::step_back(secs(30)));
@@ -269,32 +273,32 @@ impl Service for Dripping {
 
 impl Handler<Roots> for Dripping {
     async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        show_badge(cx, &self.1, Phase::Ready);
-        let roster = Ledger::default().to_claim(self.0.now().wall);
-        Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
+        attach_summary(cx, &self.1, Phase::Ready);
+        let ledger = Ledger::default().to_raw(self.0.now().wall);
+        Ok(RootsReply { ledger, roots: vec![("k".to_owned(), 7)] })
     }
 }
 
 impl Handler<Scan> for Dripping {
     async fn handle(&self, cx: &Context, _: View<Scan>) -> Result<Scanned, Status> {
-        show_badge(cx, &self.1, Phase::Ready);
+        attach_summary(cx, &self.1, Phase::Ready);
         Ok(nothing_scanned())
     }
 }
 
 impl Handler<Fetch> for Dripping {
     async fn handle(&self, cx: &Context, asked: View<Fetch>) -> Result<Fetched, Status> {
-        show_badge(cx, &self.1, Phase::Ready);
+        attach_summary(cx, &self.1, Phase::Ready);
         let place = |key: Key| (hash_of(&key), key);
         let after = asked.after.as_ref().map(|key| place(wire::key(key).expect("it was a key")));
         let next =
             (0..1_000_u64).map(|key| place(key.into())).filter(|it| Some(it) > after.as_ref());
         let key = next.min().expect("there are enough").1.as_bytes().to_vec();
         self.0.sleep(millis(50)).await;
-        let turn = ReadTurn { epoch: 1, count: 1 }.into();
-        let origin = FreshnessClaim { turn, cleansed: 0.into(), ticket: Ticket::default() };
+        let seqno = Seqno { epoch: 1, count: 1 };
+        let freshness = RawFreshness { seqno, generation: 0.into(), token: PurgeToken::default() };
         let doc = Doc { key: key.clone(), stamp: 5.into(), node: 2, value: Some(vec![7]) };
-        Ok(Fetched { origin, documents: vec![doc], more: Some((0, Some(key))) })
+        Ok(Fetched { freshness, documents: vec![doc], more: Some((0, Some(key))) })
     }
 }
 
@@ -317,7 +321,7 @@ fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
     });
 }
 
-/// Returns a storage with a document for each key, and no saved join phase, as in an old store.
+/// Returns a storage with a document for each key, and no saved join phase, as in a legacy store.
 async fn filled(keys: impl Iterator<Item = u64>, stamp: u64) -> MemoryStorage {
     let version = Version { stamp: Timestamp::from_raw(stamp), node: 1.into() };
     let documents = keys.map(|key| (key.into(), Document { version, value: Some("x".into()) }));
@@ -326,15 +330,14 @@ async fn filled(keys: impl Iterator<Item = u64>, stamp: u64) -> MemoryStorage {
     storage
 }
 
-/// Opens a store on each of two nodes. In an old store, the second has purged without the
-/// first.
+/// Opens a store on each of two nodes. In a legacy store, the second has purged without the first.
 async fn forgotten_and_other(world: &World, storages: [MemoryStorage; 2]) -> [Store; 2] {
     let nodes = world.cluster(2, |_: &Node| Ok::<(), AddServiceError>(())).await;
     let open = async |at: usize| {
         let mut ledger = Ledger::default();
         ledger.note_running(nodes[1 - at].id());
         if at == 1 {
-            ledger.raise_floor(Timestamp::from_raw(5), |_| false);
+            ledger.raise_watermark(Timestamp::from_raw(5), |_| false);
         }
         storages[at].save_mark(ledger::MARK, ledger.to_mark()).await.expect("infallible");
         let extension =
@@ -372,7 +375,7 @@ fn an_exchange_goes_on_where_the_last_one_has_stopped() {
         let [back, _other] = forgotten_and_other(&world, storages).await;
         world.now_goes_wrong().delay(millis(25), millis(0));
         let until = world.now() + secs(20);
-        while back.shared.replica.standing.state().ledger.cleansed == 0 {
+        while back.shared.replica.standing.state().ledger.generation == 0 {
             assert!(world.now() < until, "{:?}", back.stats());
             world.run_for(millis(20)).await;
         }
@@ -407,15 +410,15 @@ impl Service for Emptied {
 
 impl Handler<Roots> for Emptied {
     async fn handle(&self, cx: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        show_badge(cx, &self.0, Phase::Ready);
-        let roster = Ledger::default().to_claim(WallTime::from_nanos(0));
-        Ok(RootsReply { roster, roots: vec![("k".to_owned(), 7)] })
+        attach_summary(cx, &self.0, Phase::Ready);
+        let ledger = Ledger::default().to_raw(WallTime::from_nanos(0));
+        Ok(RootsReply { ledger, roots: vec![("k".to_owned(), 7)] })
     }
 }
 
 impl Handler<Compare> for Emptied {
     async fn handle(&self, cx: &Context, _: View<Compare>) -> Result<Vec<Compared>, Status> {
-        show_badge(cx, &self.0, Phase::Joining);
+        attach_summary(cx, &self.0, Phase::Joining);
         Ok(vec![Compared::Listed(Vec::new())])
     }
 }

@@ -21,7 +21,7 @@ use crate::replica::wire::{
 };
 use crate::replica::writing::Sender;
 use crate::replica::{Failure, Replica};
-use crate::roster::badge::Badge;
+use crate::roster::summary::ReplicaSummary;
 use crate::sync::peers::{self, NOT_A_REPLICA};
 use crate::sync::service::StoreService;
 
@@ -48,8 +48,8 @@ pub(crate) fn is_unfinished(status: &Status) -> bool {
 pub(super) struct Transfer<'a> {
     replica: &'a Arc<Replica>,
     client: Client<StoreService>,
-    /// The peer's badge at the start of the exchange.
-    badge: Badge,
+    /// The peer's summary at the start of the exchange.
+    summary: ReplicaSummary,
     /// The time after which the exchange sends no more requests.
     deadline: Instant,
     /// The number of requests since a transfer last gave either side a newer document.
@@ -63,7 +63,7 @@ impl<'a> Transfer<'a> {
     pub(super) fn new(
         replica: &'a Arc<Replica>,
         peer: NodeId,
-        badge: Badge,
+        summary: ReplicaSummary,
     ) -> Result<Self, Failure> {
         // On a slow link, a batch takes far longer than the timeout of a user's write.
         let time_max = replica.config.timeout.saturating_mul(EXCHANGE_TIMEOUTS_MAX);
@@ -72,7 +72,7 @@ impl<'a> Transfer<'a> {
         let deadline = node.now().mono + time_max;
         let fetches = replica.disk.queue.background();
         let pushes = replica.disk.queue.background();
-        Ok(Self { replica, client, badge, deadline, idle: 0.into(), fetches, pushes })
+        Ok(Self { replica, client, summary, deadline, idle: 0.into(), fetches, pushes })
     }
 
     /// Fetches and stores the peer's documents in `ranges` of the keyspace `name`.
@@ -81,19 +81,19 @@ impl<'a> Transfer<'a> {
         while !ranges.is_empty() {
             let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
-            let ticket = self.replica.documents.ticket()?;
+            let token = self.replica.documents.token()?;
             let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
             let reply = self.ask(&fetch).await?;
 
             let bounds = self.replica.bounds()?;
             let mut documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
-            let origin = self.replica.checked(reply.origin.check_answer(ticket))?;
+            let freshness = self.replica.checked(reply.freshness.check_answer(token))?;
             let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
 
             // The reply is stored in batches of the size that the local storage allows now.
             loop {
                 let count = documents.len().min(self.fetches.batch_max());
-                let taken = self.take(name, origin, documents.drain(..count).collect());
+                let taken = self.take(name, freshness, documents.drain(..count).collect());
                 match self.fetches.timed(count, taken).await? {
                     ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
                     _ => return Err(not_allowed("to take in what it gave")),
@@ -115,7 +115,7 @@ impl<'a> Transfer<'a> {
     pub(super) async fn take(
         &self,
         name: &str,
-        origin: Freshness,
+        freshness: Freshness,
         documents: Vec<(Key, Document)>,
     ) -> Result<ReplicateReply, Status> {
         let is_newer = |(key, document): &(Key, Document)| {
@@ -125,7 +125,7 @@ impl<'a> Transfer<'a> {
             self.idle.store(0, Relaxed);
         }
 
-        let sender = Sender { id: self.client.peer(), origin, badge: self.badge };
+        let sender = Sender { id: self.client.peer(), freshness, summary: self.summary };
         match self.replica.store_from_peer(sender, name, documents).await? {
             ReplicateReply::Full => Err(Status::new(Code::AppError, NO_ROOM)),
             reply => Ok(reply),
@@ -135,18 +135,18 @@ impl<'a> Transfer<'a> {
     /// Sends the current documents of `keys` to the peer.
     pub(super) async fn push(&self, name: &str, mut keys: Vec<Key>) -> Result<(), Status> {
         let mut is_again = false;
-        let mut ticket = None;
+        let mut token = None;
         while !keys.is_empty() {
             self.may_ask()?;
-            let origin = self.replica.standing.freshness(ticket)?;
-            let badge = self.replica.standing.badge();
+            let freshness = self.replica.standing.freshness(token)?;
+            let summary = self.replica.standing.summary();
             let part = &keys[..keys.len().min(self.pushes.batch_max())];
             let got = self.replica.get_some(name, part).await.map_err(Failure::Storage)?;
             let documents = self.replica.docs(&got)?;
             let count = documents.len();
-            let message = Replicate { origin, keyspace: name.to_owned(), documents };
+            let message = Replicate { freshness, keyspace: name.to_owned(), documents };
 
-            let sent = self.pushes.timed(count, peers::send(&self.client, &message, badge));
+            let sent = self.pushes.timed(count, peers::send(&self.client, &message, summary));
             match *self.body_of(sent.await?)? {
                 ArchivedReplicateReply::Kept { newer } => {
                     // The peer has taken at least one document, so the exchange makes progress.
@@ -159,9 +159,9 @@ impl<'a> Transfer<'a> {
                 }
 
                 // A purge happened meanwhile. Read the documents again, and retry once.
-                ArchivedReplicateReply::Stale { ticket: ref given } if !is_again => {
+                ArchivedReplicateReply::Stale { token: ref given } if !is_again => {
                     is_again = true;
-                    ticket = Some(given.check());
+                    token = Some(given.check());
                 }
                 ArchivedReplicateReply::Full => return Err(Status::new(Code::AppError, NO_ROOM)),
                 _ => return Err(not_allowed("it did not take what it was given")),
@@ -183,8 +183,8 @@ impl<'a> Transfer<'a> {
     /// Returns the body of `reply`. Fails if the peer has replaced its storage or become joining
     /// since the exchange began: an emptied peer would make the local replica seem up to date.
     fn body_of<M: Message>(&self, reply: Reply<M>) -> Result<Received<M::Reply>, Status> {
-        let then = self.badge;
-        let now = self.replica.checked(Badge::of(&reply.headers))?;
+        let then = self.summary;
+        let now = self.replica.checked(ReplicaSummary::of(&reply.headers))?;
         let has_begun_joining = now.is_joining() && !then.is_joining();
         if now.storage != then.storage || has_begun_joining {
             return Err(Status::new(Code::AppError, EMPTIED));

@@ -9,12 +9,12 @@ use crate::model::limits::{
     KEY_LEN_MAX, KEYSPACE_LEN_MAX, KEYSPACES_HELD_MAX, ROSTER_MAX, VALUE_LEN_MAX,
 };
 use crate::replica::wire::{
-    ArchivedReplicateReply, Freshness, FreshnessClaim, MotionClaim, Named, ReadTurn, Ticket,
+    ArchivedReplicateReply, Freshness, Named, PurgeToken, RawFreshness, RawMotion, Seqno,
 };
-use crate::roster::badge::Phase;
 use crate::roster::founding::Stance;
-use crate::roster::ledger::{Absence, AbsenceClaim, Ledger};
-use crate::roster::{Origin, RosterClaim, RosterId, StorageId};
+use crate::roster::ledger::{Ledger, MissedPurges, RawMissedPurges};
+use crate::roster::summary::Phase;
+use crate::roster::{Lineage, RawRoster, RosterId, StorageId};
 use crate::sync::peers;
 use crate::{Consistency, Keyspace, MemoryStorage, Store, StoreExtension, Version, WriteError};
 use chinwag::protocol::time::WallTime;
@@ -25,13 +25,13 @@ struct Stranger {
     epoch: Epoch,
 }
 
-/// The badge of a ready replica that holds no roster.
-const STRANGER: Badge = Badge {
+/// The summary of a ready replica that holds no roster.
+const STRANGER: ReplicaSummary = ReplicaSummary {
     phase: Phase::Ready,
     storage: StorageId(1),
-    roster: RosterId { number: 0, origin: Origin(0), digest: 0 },
-    keepers: 0,
-    term: 0,
+    roster: RosterId { number: 0, lineage: Lineage(0), digest: 0 },
+    participants: 0,
+    session: 0,
     is_intact: false,
     stance: Stance { permission: Permission::Forbidden, is_in_memory: false },
 };
@@ -47,9 +47,9 @@ impl Stranger {
         Ok(peers::send(&self.client, message, STRANGER).await?.body)
     }
 
-    fn origin(&self, count: u64, ticket: Ticket) -> FreshnessClaim {
-        let turn = ReadTurn { epoch: self.epoch.get(), count };
-        FreshnessClaim { turn: turn.into(), cleansed: 0.into(), ticket }
+    fn freshness(&self, count: u64, token: PurgeToken) -> RawFreshness {
+        let seqno = Seqno { epoch: self.epoch.get(), count };
+        RawFreshness { seqno, generation: 0.into(), token }
     }
 }
 
@@ -98,8 +98,8 @@ fn doc(key: &[u8], stamp: u64, value: &[u8]) -> Doc {
 }
 
 fn replicate(stranger: &Stranger, keyspace: &str, documents: Vec<Doc>) -> Replicate {
-    let origin = stranger.origin(1, Ticket::default());
-    Replicate { origin, keyspace: keyspace.to_owned(), documents }
+    let freshness = stranger.freshness(1, PurgeToken::default());
+    Replicate { freshness, keyspace: keyspace.to_owned(), documents }
 }
 
 fn named(key: &[u8], stamp: u64) -> Named {
@@ -158,12 +158,12 @@ fn what_is_not_allowed_is_refused_whole() {
         {
             assert!(stranger.call(&Fetch { keyspace: "k".into(), ranges, after }).await.is_err());
         }
-        for (tombstones, turns) in
+        for (tombstones, seqnos) in
             [(vec![named(b"a", 0)], 1), (vec![named(b"a", 1)], ROSTER_MAX + 2)]
         {
-            let turns = vec![(1, ReadTurn { epoch: 1, count: 1 }.into()); turns];
+            let seqnos = vec![(1, Seqno { epoch: 1, count: 1 }); seqnos];
             assert!(
-                stranger.call(&Purge { keyspace: "k".into(), tombstones, turns }).await.is_err()
+                stranger.call(&Purge { keyspace: "k".into(), tombstones, seqnos }).await.is_err()
             );
         }
         for (keyspace, after) in [(String::new(), None), ("k".into(), Some(long_key))] {
@@ -184,16 +184,16 @@ fn documents_and_the_future_are_not_purged() {
         let stamp = written.version.stamp.into();
         let node = written.version.node.get();
         let tombstones = vec![Named { key: b"here".to_vec(), stamp, node }];
-        let turns = vec![(1, ReadTurn { epoch: 1, count: 1 }.into())];
+        let seqnos = vec![(1, Seqno { epoch: 1, count: 1 })];
         world.run_for(millis(150)).await;
-        let purge = Purge { keyspace: "k".into(), tombstones, turns };
+        let purge = Purge { keyspace: "k".into(), tombstones, seqnos };
         stranger.call(&purge).await.expect("it is allowed, and does nothing");
         nothing_has_changed(&keyspace, &store, 0).await;
 
         let wall = store.shared.replica.node().expect("it runs").now().wall;
-        let soon = crate::roster::claims::later(wall, secs(3_600));
+        let soon = crate::roster::raw::later(wall, secs(3_600));
         let confirm = |stamp: u64| Confirm {
-            origin: stranger.origin(1, Ticket::default()),
+            freshness: stranger.freshness(1, PurgeToken::default()),
             keyspace: "k".into(),
             tombstones: vec![named(b"future", stamp)],
             without: Vec::new(),
@@ -204,7 +204,7 @@ fn documents_and_the_future_are_not_purged() {
         let confirmed = stranger.call(&confirm(young)).await;
         assert!(!confirmed.expect("an answer").is_held, "it is too young");
         let tombstones = vec![named(b"future", young)];
-        let purge = Purge { keyspace: "k".into(), tombstones, turns: Vec::new() };
+        let purge = Purge { keyspace: "k".into(), tombstones, seqnos: Vec::new() };
         let refused = stranger.call(&purge).await.expect_err("it is too young");
         assert!(refused.message.contains("the age of a tombstone"), "{refused}");
         stranger.call(&confirm(Timestamp::MAX.get())).await.expect_err("the end of time");
@@ -212,72 +212,71 @@ fn documents_and_the_future_are_not_purged() {
     });
 }
 
-/// PROTOCOL.md §6.5.2: a message's `ReadTurn` says when its documents were read. If that was before
-/// its sender confirmed a purge, the message is refused, unless it has a ticket from after the
-/// purge. So a forged turn cannot lock a sender out.
+/// PROTOCOL.md §6.5.2: a message's `Seqno` says when its documents were read. If that was before
+/// its sender confirmed a purge, the message is refused, unless it has a token from after the
+/// purge. So a forged sequence number cannot lock a sender out.
 #[test]
 fn turns_order_messages_and_purges() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
-        let message = |count, ticket| Replicate {
-            origin: stranger.origin(count, ticket),
+        let message = |count, token| Replicate {
+            freshness: stranger.freshness(count, token),
             keyspace: "k".into(),
             documents: vec![doc(b"a", 5, b"old")],
         };
         let tombstone = Doc { key: b"a".to_vec(), stamp: 6.into(), node: 9, value: None };
         stranger.call(&replicate(&stranger, "k", vec![tombstone])).await.expect("taken");
-        let purge = |turn: ReadTurn| Purge {
+        let purge = |seqno: Seqno| Purge {
             keyspace: "k".into(),
             tombstones: vec![named(b"a", 6)],
-            turns: vec![(2, turn.into())],
+            seqnos: vec![(2, seqno)],
         };
-        let turn = ReadTurn { epoch: stranger.epoch.get(), count: 10 };
-        stranger.call(&purge(turn)).await.expect("purged");
+        let seqno = Seqno { epoch: stranger.epoch.get(), count: 10 };
+        stranger.call(&purge(seqno)).await.expect("purged");
         assert_eq!(store.stats().purged, 1);
         for count in [9, 0] {
-            let taken = stranger.call(&message(count, Ticket::default())).await;
+            let taken = stranger.call(&message(count, PurgeToken::default())).await;
             assert!(
                 matches!(*taken.expect("an answer"), ArchivedReplicateReply::Stale { .. }),
                 "{count}"
             );
         }
         assert_eq!((store.stats().documents, store.stats().stale), (0, 2));
-        let taken = stranger.call(&message(10, Ticket::default())).await.expect("an answer");
+        let taken = stranger.call(&message(10, PurgeToken::default())).await.expect("an answer");
         assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
 
-        let last = ReadTurn { epoch: u64::MAX, count: u64::MAX };
+        let last = Seqno { epoch: u64::MAX, count: u64::MAX };
         stranger.call(&purge(last)).await.expect("nothing to purge");
-        let taken = stranger.call(&message(u64::MAX, Ticket::default())).await.expect("an answer");
-        let ArchivedReplicateReply::Stale { ticket } = &*taken else {
-            panic!("no turn is so late")
-        };
-        let taken = stranger.call(&message(11, ticket.check())).await.expect("an answer");
+        let taken =
+            stranger.call(&message(u64::MAX, PurgeToken::default())).await.expect("an answer");
+        let ArchivedReplicateReply::Stale { token } = &*taken else { panic!("no turn is so late") };
+        let taken = stranger.call(&message(11, token.check())).await.expect("an answer");
         assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
-        let other = Ticket { purges: 99, ..ticket.check() };
+        let other = PurgeToken { purges: 99, ..token.check() };
         let taken = stranger.call(&message(11, other)).await.expect("an answer");
         assert!(matches!(*taken, ArchivedReplicateReply::Stale { .. }), "it was never given");
     });
 }
 
-/// PROTOCOL.md §6.5.2: a ticket is invalid once its store is reopened, even in the same run.
+/// PROTOCOL.md §6.5.2: a token is invalid once its store is reopened, even in the same run.
 #[test]
 fn a_ticket_ends_with_the_store_that_gave_it() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
-        let last = ReadTurn { epoch: u64::MAX, count: u64::MAX };
-        let turns = vec![(2, last.into())];
-        let purge = Purge { keyspace: "k".into(), tombstones: Vec::new(), turns };
-        let send = async |ticket| {
-            let origin = stranger.origin(1, ticket);
+        let last = Seqno { epoch: u64::MAX, count: u64::MAX };
+        let seqnos = vec![(2, last)];
+        let purge = Purge { keyspace: "k".into(), tombstones: Vec::new(), seqnos };
+        let send = async |token| {
+            let freshness = stranger.freshness(1, token);
             let documents = vec![doc(b"a", 5, b"old")];
-            let message = Replicate { origin, keyspace: "k".into(), documents };
+            let message = Replicate { freshness, keyspace: "k".into(), documents };
             match &*stranger.call(&message).await.expect("an answer") {
-                ArchivedReplicateReply::Stale { ticket } => Some(ticket.check()),
+                ArchivedReplicateReply::Stale { token } => Some(token.check()),
                 _ => None,
             }
         };
         stranger.call(&purge).await.expect("it is allowed");
-        let ticket = send(Ticket::default()).await.expect("no turn is so late");
+        let token = send(PurgeToken::default()).await.expect("no turn is so late");
         store.close().await;
         world.run_for(secs(1)).await;
         let extension = StoreExtension::new(MemoryStorage::new()).replicas_at_least(1);
@@ -285,23 +284,23 @@ fn a_ticket_ends_with_the_store_that_gave_it() {
         node.add_extension(extension).await.expect("it is opened again");
         world.run_for(secs(1)).await;
         stranger.call(&purge).await.expect("it is allowed");
-        let ticket = send(ticket).await.expect("it is from before the purge");
-        assert_eq!(send(ticket).await, None, "the new one is good");
+        let token = send(token).await.expect("it is from before the purge");
+        assert_eq!(send(token).await, None, "the new one is good");
     });
 }
 
-/// PROTOCOL.md §6.5.2: a turn from before the epoch of its connection is stale only after a purge.
-/// The gate then refuses it whatever its count is, so it revives no key.
+/// PROTOCOL.md §6.5.2: a sequence number from before the epoch of its connection is stale only
+/// after a purge. The fence then refuses it whatever its count is, so it revives no key.
 #[test]
 fn the_turn_of_an_earlier_epoch_is_stale_only_after_a_purge() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
         let epoch = stranger.epoch.get();
         let is_kept = async |epoch| {
-            let turn = ReadTurn { epoch, count: u64::MAX }.into();
-            let origin = FreshnessClaim { turn, ..stranger.origin(1, Ticket::default()) };
+            let seqno = Seqno { epoch, count: u64::MAX };
+            let freshness = RawFreshness { seqno, ..stranger.freshness(1, PurgeToken::default()) };
             let documents = vec![doc(b"a", 5, b"old")];
-            let message = Replicate { origin, keyspace: "k".into(), documents };
+            let message = Replicate { freshness, keyspace: "k".into(), documents };
             let reply = stranger.call(&message).await.expect("an answer");
             matches!(*reply, ArchivedReplicateReply::Kept { .. })
         };
@@ -309,8 +308,8 @@ fn the_turn_of_an_earlier_epoch_is_stale_only_after_a_purge() {
 
         let tombstone = Doc { key: b"a".to_vec(), stamp: 6.into(), node: 9, value: None };
         stranger.call(&replicate(&stranger, "k", vec![tombstone])).await.expect("taken");
-        let turns = vec![(2, ReadTurn { epoch, count: 1 }.into())];
-        let purge = Purge { keyspace: "k".into(), tombstones: vec![named(b"a", 6)], turns };
+        let seqnos = vec![(2, Seqno { epoch, count: 1 })];
+        let purge = Purge { keyspace: "k".into(), tombstones: vec![named(b"a", 6)], seqnos };
         stranger.call(&purge).await.expect("purged");
 
         assert!(!is_kept(0).await && !is_kept(epoch - 1).await);
@@ -320,26 +319,26 @@ fn the_turn_of_an_earlier_epoch_is_stale_only_after_a_purge() {
     });
 }
 
-/// Returns ledger claims with one invalid field each, and that field's name (PROTOCOL.md §6.6.2).
-fn poisoned() -> Vec<(&'static str, LedgerClaim)> {
-    let fair = || Ledger::default().to_claim(WallTime::from_nanos(0));
-    let absence = |generation: u64, horizon: u64| AbsenceClaim {
+/// Returns raw ledgers with one invalid field each, and that field's name (PROTOCOL.md §6.6.2).
+fn poisoned() -> Vec<(&'static str, RawLedger)> {
+    let fair = || Ledger::default().to_raw(WallTime::from_nanos(0));
+    let missed = |generation: u64, horizon: u64| RawMissedPurges {
         generation: generation.into(),
         horizon: horizon.into(),
     };
     let end = Timestamp::MAX.get();
-    let many = (0..=ROSTER_MAX as u64).map(|id| (id, absence(0, 0))).collect();
+    let many = (0..=ROSTER_MAX as u64).map(|id| (id, missed(0, 0))).collect();
     vec![
-        ("the floor", LedgerClaim { floor: end.into(), ..fair() }),
+        ("the floor", RawLedger { watermark: end.into(), ..fair() }),
         (
             "an absence in the roster",
-            LedgerClaim { members: vec![(1, absence(1 << 40, 1))], ..fair() },
+            RawLedger { members: vec![(1, missed(1 << 40, 1))], ..fair() },
         ),
-        ("an absence in the roster", LedgerClaim { members: vec![(1, absence(1, end))], ..fair() }),
-        ("the absence of all others", LedgerClaim { rest: absence(1 << 40, 0), ..fair() }),
-        ("the absence of all others", LedgerClaim { rest: absence(1, u64::MAX), ..fair() }),
-        ("the number of nodes in the roster", LedgerClaim { members: many, ..fair() }),
-        ("the generation that", LedgerClaim { cleansed: u64::MAX.into(), ..fair() }),
+        ("an absence in the roster", RawLedger { members: vec![(1, missed(1, end))], ..fair() }),
+        ("the absence of all others", RawLedger { rest: missed(1 << 40, 0), ..fair() }),
+        ("the absence of all others", RawLedger { rest: missed(1, u64::MAX), ..fair() }),
+        ("the number of nodes in the roster", RawLedger { members: many, ..fair() }),
+        ("the generation that", RawLedger { generation: u64::MAX.into(), ..fair() }),
     ]
 }
 
@@ -355,8 +354,8 @@ fn a_poisoned_roster_changes_nothing() {
             world.run_for(secs(5)).await;
             let roster = stores[0].shared.replica.standing.state();
             let before = stores[0].stats();
-            for (at, (field, roster)) in (1..).zip(poisoned()) {
-                let refused = stranger.call(&Roots { roster }).await.expect_err("a lie");
+            for (at, (field, ledger)) in (1..).zip(poisoned()) {
+                let refused = stranger.call(&Roots { ledger }).await.expect_err("a lie");
                 let stats = stores[0].stats();
                 if is_replica {
                     assert!(refused.message.contains(field), "{field}: {refused}");
@@ -368,20 +367,20 @@ fn a_poisoned_roster_changes_nothing() {
             }
             assert_eq!(stores[0].shared.replica.standing.state(), roster);
             // A false claim within the limits has no effect, because no other replica supports it.
-            let absence = |generation: u64| AbsenceClaim {
+            let missed = |generation: u64| RawMissedPurges {
                 generation: generation.into(),
                 horizon: Timestamp::from_raw(1).into(),
             };
-            let fair = Ledger::default().to_claim(WallTime::from_nanos(0));
-            let members = (1..=3).map(|id| (id, absence(7))).collect();
-            let lie = LedgerClaim { members, rest: absence(9), ..fair };
-            assert_eq!(stranger.call(&Roots { roster: lie }).await.is_ok(), is_replica);
+            let fair = Ledger::default().to_raw(WallTime::from_nanos(0));
+            let members = (1..=3).map(|id| (id, missed(7))).collect();
+            let lie = RawLedger { members, rest: missed(9), ..fair };
+            assert_eq!(stranger.call(&Roots { ledger: lie }).await.is_ok(), is_replica);
             world.run_for(secs(10)).await;
             for store in &stores {
                 let state = store.shared.replica.standing.state();
-                assert!(state.is_voting() && state.ledger.floor == Timestamp::default());
-                let absence = |id: u64| state.ledger.get(id.into()).absence;
-                assert!((1..=3).all(|id| absence(id) == Absence::default()));
+                assert!(state.is_voting() && state.ledger.watermark == Timestamp::default());
+                let missed = |id: u64| state.ledger.get(id.into()).missed;
+                assert!((1..=3).all(|id| missed(id) == MissedPurges::default()));
                 let keyspace = store.keyspace("k").expect("a name");
                 let level = if is_replica { Consistency::None } else { Consistency::All };
                 keyspace.put(1, "x", level).await.expect("all go on");
@@ -476,15 +475,15 @@ fn long_answers_come_in_parts() {
     });
 }
 
-/// PROTOCOL.md §6.5.2: a forged `ReadTurn` delays a purge by only one retry.
+/// PROTOCOL.md §6.5.2: a forged `Seqno` delays a purge by only one retry.
 #[test]
 #[ignore = "slow"]
 fn a_turn_that_was_made_up_holds_back_no_purge() {
     check(0..1, |world| async move {
         let (stores, _) = stores_and_stranger(&world, 2, true).await;
         let stranger = world.node(2).expect("it runs");
-        let turns = vec![(1, ReadTurn { epoch: u64::MAX, count: u64::MAX }.into())];
-        let lie = Purge { keyspace: "k".into(), tombstones: Vec::new(), turns };
+        let seqnos = vec![(1, Seqno { epoch: u64::MAX, count: u64::MAX })];
+        let lie = Purge { keyspace: "k".into(), tombstones: Vec::new(), seqnos };
         stranger.client::<StoreService>(2).call(&lie).await.expect("it is allowed");
         stranger.leave().await.expect("in good order");
         world.run_for(secs(5)).await;
@@ -506,14 +505,16 @@ fn a_key_is_superseded_once() {
         let (stores, _) = stores_and_stranger(&world, 3, false).await;
         world.run_for(secs(5)).await;
         let wall = stores[0].shared.replica.node().expect("it runs").now().wall;
-        let version =
-            Version { stamp: crate::roster::claims::later(wall, secs(60)), node: 2.into() };
+        let version = Version { stamp: crate::roster::raw::later(wall, secs(60)), node: 2.into() };
         for store in &stores[1..] {
             let document = Document { version, value: Some("newer".into()) };
-            let turn = ReadTurn { epoch: 1, count: 1 };
-            let origin = Freshness { turn, cleansed: 0, ticket: Ticket::default() };
-            let sender =
-                Sender { id: 1.into(), origin, badge: stores[0].shared.replica.standing.badge() };
+            let seqno = Seqno { epoch: 1, count: 1 };
+            let freshness = Freshness { seqno, generation: 0, token: PurgeToken::default() };
+            let sender = Sender {
+                id: 1.into(),
+                freshness,
+                summary: stores[0].shared.replica.standing.summary(),
+            };
             let documents = vec![(crate::Key::from(1), document)];
             let taken = store.shared.replica.store_from_peer(sender, "k", documents).await;
             assert!(matches!(taken, Ok(ReplicateReply::Kept { newer: 0 })));
@@ -529,16 +530,16 @@ fn a_key_is_superseded_once() {
 fn a_replica_that_does_not_vote_has_no_purge_confirmed() {
     check(0..1, |world| async move {
         let (stores, stranger) = stores_and_stranger(&world, 3, true).await;
-        let absence = Absence { generation: 1, horizon: Timestamp::from_raw(6) };
+        let missed = MissedPurges { generation: 1, horizon: Timestamp::from_raw(6) };
         let confirm = Confirm {
-            origin: stranger.origin(1, Ticket::default()),
+            freshness: stranger.freshness(1, PurgeToken::default()),
             keyspace: "k".into(),
             tombstones: vec![named(b"old", 6)],
-            without: vec![(3, absence.into())],
+            without: vec![(3, missed.into())],
         };
         assert!(!stranger.call(&confirm).await.expect("an answer").is_held);
         let ledger = &stores[0].shared.replica.standing.state().ledger;
-        assert_eq!((ledger.floor, ledger.get(3.into()).absence), Default::default());
+        assert_eq!((ledger.watermark, ledger.get(3.into()).missed), Default::default());
     });
 }
 
@@ -548,24 +549,24 @@ fn a_motion_beyond_the_limits_changes_nothing() {
     check(0..1, |world| async move {
         let (store, stranger) = store_and_stranger(&world).await;
         let before = store.shared.replica.standing.state();
-        let fair = || before.roster().to_claim();
+        let fair = || before.roster().to_raw();
         let ballot = u64::MAX.into();
-        let last = || RosterClaim { number: u64::MAX.into(), ..fair() };
+        let last = || RawRoster { number: u64::MAX.into(), ..fair() };
         for (field, roster, motion) in [
-            ("the number of the roster", last(), MotionClaim::Greet),
-            ("a ballot", fair(), MotionClaim::Prepare { ballot, removes: None }),
-            ("a ballot", fair(), MotionClaim::Accept { ballot, next: fair(), gone: Vec::new() }),
+            ("the number of the roster", last(), RawMotion::Greet),
+            ("a ballot", fair(), RawMotion::Prepare { ballot, removes: None }),
+            ("a ballot", fair(), RawMotion::Accept { ballot, next: fair(), gone: Vec::new() }),
             (
                 "the number of the roster",
                 fair(),
-                MotionClaim::Accept { ballot: 1.into(), next: last(), gone: Vec::new() },
+                RawMotion::Accept { ballot: 1.into(), next: last(), gone: Vec::new() },
             ),
         ] {
             let refused = stranger.call(&Agree { roster, motion }).await.expect_err(field);
             assert!(refused.message.contains(field), "{refused}");
         }
-        let greeting = Agree { roster: fair(), motion: MotionClaim::Greet };
-        let request = stranger.client.request::<Agree>(&greeting).header(badge::HEADER, b"r1");
+        let greeting = Agree { roster: fair(), motion: RawMotion::Greet };
+        let request = stranger.client.request::<Agree>(&greeting).header(summary::HEADER, b"r1");
         let refused = request.expect("it is short").send().await.expect_err("it is cut short");
         assert!(refused.message.contains("the header `roster`"), "{refused}");
         let refused = stranger.client.call(&greeting).await.expect_err("it has no badge");
@@ -609,9 +610,9 @@ fn a_replica_has_a_floor_once_it_was_asked_for_receipts() {
         let question = AskReceipts { id: 1, storage: 0, keyspace: "k".into(), tombstones };
         stranger.call(&question).await.expect("an answer");
         let wall = world.node(1).expect("it runs").now().wall;
-        let roots = Roots { roster: ledger::Ledger::default().to_claim(wall) };
+        let roots = Roots { ledger: ledger::Ledger::default().to_raw(wall) };
         let reply = stranger.call(&roots).await.expect("an answer");
-        let statement = reply.roster.check(&Bounds::at(wall), b"").expect("it is valid");
-        assert_eq!(statement.floor, Timestamp::from_raw(1));
+        let ledger = reply.ledger.check(&Bounds::at(wall), b"").expect("it is valid");
+        assert_eq!(ledger.watermark, Timestamp::from_raw(1));
     });
 }

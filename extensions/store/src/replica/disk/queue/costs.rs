@@ -13,13 +13,13 @@ const NOISE_DIVISOR: u32 = 64;
 /// The latest two transactions of a storage.
 #[derive(Default)]
 pub(super) struct Transactions {
-    previous: Work,
-    current: Work,
+    previous: TimedKeys,
+    current: TimedKeys,
 }
 
 /// A number of keys, and the time in which the storage has saved them.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Work {
+pub(super) struct TimedKeys {
     pub(super) keys: usize,
     pub(super) time: Duration,
 }
@@ -30,13 +30,13 @@ pub(super) struct Costs {
     /// The time of a transaction without keys.
     pub(super) sync: Duration,
     /// Further keys, and the time that they add.
-    pub(super) extra: Work,
+    pub(super) extra: TimedKeys,
 }
 
 impl Transactions {
     /// Records a completed call, with the time since the previous completion. Returns the costs if
     /// its transaction has at least twice the size of the previous one.
-    pub(super) fn handle_call(&mut self, call: Work) -> Option<Costs> {
+    pub(super) fn handle_call(&mut self, call: TimedKeys) -> Option<Costs> {
         // The calls of one transaction complete together.
         if call.time > self.current.time / NOISE_DIVISOR {
             self.previous = std::mem::take(&mut self.current);
@@ -55,6 +55,6 @@ impl Transactions {
         let time = current.time.abs_diff(previous.time).max(current.time / NOISE_DIVISOR);
         let time_of_all_keys = time.mul_f64(current.keys as f64 / keys as f64);
         let sync = current.time.saturating_sub(time_of_all_keys);
-        Some(Costs { sync, extra: Work { keys, time } })
+        Some(Costs { sync, extra: TimedKeys { keys, time } })
     }
 }

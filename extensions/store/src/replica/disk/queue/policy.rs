@@ -1,11 +1,10 @@
 //! [`Policy`]: the state machine that decides when the users' writes begin (PROTOCOL.md §6.1.7).
 //!
-//! A [`Queue`] decides which write is next, and the [`Window`] whether there is room for it. After
-//! each input, the owner calls [`Policy::poll_start`] until it returns `None`.
+//! A [`Queue`] decides which write is next, and the [`WriteWindow`] whether there is room for it.
+//! After each input, the owner calls [`Policy::poll_start`] until it returns `None`.
 //!
 //! - A write *waits*, then *begins*, then gets its versions and reaches the storage, and *ends*.
-//! - A write's *ticket* has its size and its time of arrival. It has nothing to do with the tickets
-//!   of purges.
+//! - A write's *ticket* has its size and its time of arrival.
 //! - The *patience* is the time after which callers have recently given up.
 //! - The storage is *busy* for a while after a long call, and background batches are then kept
 //!   small.
@@ -17,7 +16,7 @@ use std::time::Duration;
 use chinwag::extension::{Queue, Ticket};
 use chinwag::protocol::time::Instant;
 
-use super::window::{Completion, Sample, Window};
+use super::window::{Completion, Sample, WriteWindow};
 use crate::model::limits::{BATCH_MAX, DOCUMENT_LEN_MIN};
 
 /// The number of documents that a background batch may have however small the window is.
@@ -32,7 +31,7 @@ const BUSY_DIVISOR: u32 = 64;
 
 pub(crate) struct Policy {
     timeout: Duration,
-    window: Window,
+    window: WriteWindow,
     /// The waiting writes. The size of a ticket is in bytes.
     queue: Queue,
     /// The bytes of the writes that have begun.
@@ -64,7 +63,7 @@ impl Policy {
     pub(crate) fn new(timeout: Duration) -> Self {
         Self {
             timeout,
-            window: Window::new(timeout),
+            window: WriteWindow::new(timeout),
             queue: Queue::default(),
             load: 0,
             storing: 0,

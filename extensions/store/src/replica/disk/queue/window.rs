@@ -1,12 +1,14 @@
-//! [`Window`]: how much of its users' writes a replica gives to its storage at once (PROTOCOL.md
-//! §6.1.7).
+//! [`WriteWindow`]: how much of its users' writes a replica gives to its storage at once
+//! (PROTOCOL.md §6.1.7).
 //!
 //! A write that has begun cannot be dropped, and delays the writes of peers. So the window holds
 //! only what the storage saves in a short time. A fixed size cannot do that for every disk. Nor can
 //! a fixed time: if each sync is slow, fewer writes at once make none of them faster.
 //!
+//! - A *transaction* is a set of calls that the storage completes together. Its *sync* is the fixed
+//!   time that it takes to become durable, however few keys it has.
 //! - The *latency* is the part of a write's time that a smaller window would not shorten.
-//! - The load of one write is its bytes and those of the writes ahead of it.
+//! - The *load* of one write is its bytes and those of the writes ahead of it.
 //! - A write is *late* if it takes longer than the *target* plus a few latencies. The window then
 //!   shrinks. That is *futile* if the load was already as small as it can be.
 //!
@@ -16,7 +18,7 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
-use super::costs::{Costs, Transactions, Work};
+use super::costs::{Costs, TimedKeys, Transactions};
 use crate::model::limits::{DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 
 /// The size before any write was measured. It is small, because all replicas may begin a burst at
@@ -41,7 +43,7 @@ const FUTILE_MAX: u32 = 3;
 /// The time of a write, in syncs, at which its two syncs take only a tenth of it.
 const SYNCS_MAX: u32 = 20;
 
-pub(super) struct Window {
+pub(super) struct WriteWindow {
     /// The time that a peer with a similar disk may need for a write.
     peer_time_max: Duration,
     /// The size, in bytes.
@@ -85,7 +87,7 @@ pub(super) struct Sample {
     pub(super) is_smallest: bool,
 }
 
-impl Window {
+impl WriteWindow {
     pub(super) fn new(timeout: Duration) -> Self {
         Self {
             peer_time_max: timeout / 4 * 3,
@@ -125,7 +127,7 @@ impl Window {
         self.sync = self.sync.min(self.slowest);
 
         // If more keys have hardly lengthened a transaction, the window need not grow in steps.
-        let costs = self.transactions.handle_call(Work { keys, time: transaction });
+        let costs = self.transactions.handle_call(TimedKeys { keys, time: transaction });
         if let Some(Costs { sync, extra }) = costs {
             self.sync = sync;
             let proven = scaled(extra.keys * DOCUMENT_LEN_MIN, extra.time, self.target + sync);

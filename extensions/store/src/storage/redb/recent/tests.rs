@@ -4,7 +4,7 @@ use std::path::Path;
 use chinwag_journal::{Head, RealDisk};
 
 use super::*;
-use crate::storage::redb::layout::{self, Reader};
+use crate::storage::redb::layout::{self, TableReader};
 
 thread_local! {
     /// The number of changed keys that this thread has visited.
@@ -33,7 +33,7 @@ fn open(folder: &Path) -> Database {
 
 /// Returns the number of rows in redb's tables.
 fn rows(database: &Database) -> usize {
-    let reader = Reader::new(&database.read(|_| {}).expect("read")).expect("read");
+    let reader = TableReader::new(&database.read(|_| {}).expect("read")).expect("read");
     let count = |name: &String| reader.scan(name, None, usize::MAX, |_| true).expect("read").len();
     reader.keyspaces().expect("read").iter().map(count).sum()
 }
