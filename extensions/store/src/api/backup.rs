@@ -14,7 +14,7 @@ use crate::model::key::Key;
 use crate::model::limits::BATCH_MAX;
 use crate::replica::error::{ReadError, WriteError};
 pub use error::{ExportError, ImportError};
-use format::{Block, Reader, Writer};
+use format::{BackupBlock, BackupReader, BackupWriter};
 
 /// The result of a successful [`Store::import`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Store {
         let dropped = self.shared.replica.counters().dropped;
         self.catch_up().await?;
 
-        let mut writer = Writer::begin(output).await?;
+        let mut writer = BackupWriter::begin(output).await?;
         let mut count = 0;
         for name in self.held_keyspaces() {
             let keyspace = self.keyspace(&name).map_err(ReadError::from)?;
@@ -79,9 +79,9 @@ impl Store {
     ) -> Result<Imported, ImportError> {
         drop(self.shared.replica.node_for_user().await.map_err(WriteError::from)?);
 
-        let mut reader = Reader::begin(input).await?;
+        let mut reader = BackupReader::begin(input).await?;
         let mut imported = Imported::default();
-        while let Some(Block { keyspace, documents }) = reader.next().await? {
+        while let Some(BackupBlock { keyspace, documents }) = reader.next().await? {
             let keyspace = self.keyspace(&keyspace).map_err(WriteError::from)?;
             imported.documents += documents.len() as u64;
             let written = keyspace.for_import().put_many(documents, level).await?;

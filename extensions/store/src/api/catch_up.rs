@@ -16,7 +16,7 @@ use super::store::Store;
 use crate::model::lock;
 use crate::replica::error::{ReadError, TooFew};
 use crate::roster::replica_set::ReplicaSet;
-use crate::sync::exchange::{Exchange, Purpose};
+use crate::sync::exchange::{Exchange, ExchangeGoal};
 use crate::sync::selection::Access;
 use crate::sync::shared::Shared;
 
@@ -72,18 +72,18 @@ impl Store {
 
 /// The rounds of one replica.
 #[derive(Default)]
-pub(super) struct Rounds {
+pub(super) struct CatchUpRounds {
     /// The round that has callers, but has not begun. It is cancelled if all of them go away.
-    next: Mutex<Option<WeakShared<Round>>>,
+    next: Mutex<Option<WeakShared<CatchUpRound>>>,
     /// The lock held during a round.
     running: tokio::sync::Mutex<()>,
 }
 
-type Round = BoxFuture<'static, Result<(), ReadError>>;
+type CatchUpRound = BoxFuture<'static, Result<(), ReadError>>;
 
-impl Rounds {
+impl CatchUpRounds {
     /// Returns the result of a round that begins after this call.
-    fn join_next(self: &Arc<Self>, shared: &Arc<Shared>) -> future::Shared<Round> {
+    fn join_next(self: &Arc<Self>, shared: &Arc<Shared>) -> future::Shared<CatchUpRound> {
         let mut next = lock(&self.next);
         if let Some(round) = next.as_ref().and_then(WeakShared::upgrade) {
             return round;
@@ -137,7 +137,7 @@ async fn compare_with_quorum(shared: &Shared) -> Result<(), ReadError> {
     let needed = plan.quota.needed();
     let compare = async |peer| {
         // An exchange that resumes an earlier one can miss the writes since then.
-        while Exchange::run(shared, peer, Purpose::Equalise).await? < asked {}
+        while Exchange::run(shared, peer, ExchangeGoal::Equalise).await? < asked {}
 
         let counts = shared.readiness.evidence().compared(roster, asked).contains(&peer);
         if counts { Ok(()) } else { Err(Status::new(Code::AppError, "the voters have changed")) }

@@ -12,7 +12,7 @@ use tokio::task::unconstrained;
 use super::operator::Operator;
 use super::store::Store;
 use crate::MemoryStorage;
-use crate::model::config::Config;
+use crate::model::config::StoreConfig;
 use crate::replica::{OpenError, Replica};
 use crate::storage::Storage;
 use crate::storage::any::AnyStorage;
@@ -48,7 +48,7 @@ use crate::sync::{collector, departure, metrics, upkeep};
 /// ```
 pub struct StoreExtension {
     storage: Arc<dyn AnyStorage>,
-    config: Config,
+    config: StoreConfig,
 }
 
 impl StoreExtension {
@@ -58,7 +58,7 @@ impl StoreExtension {
         let any: &dyn Any = &storage;
         let is_in_memory = any.is::<MemoryStorage>() || any.is::<Arc<MemoryStorage>>();
 
-        let config = Config { is_in_memory, ..Config::default() };
+        let config = StoreConfig { is_in_memory, ..StoreConfig::default() };
         Self { storage: Arc::new(Arc::new(storage)), config }
     }
 

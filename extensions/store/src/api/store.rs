@@ -8,12 +8,12 @@ use chinwag::{Node, NodeId, Service};
 use futures_util::future::BoxFuture;
 use tokio::task::unconstrained;
 
-use super::catch_up::Rounds;
+use super::catch_up::CatchUpRounds;
 use super::keyspace::{Groups, Keyspace};
 use super::operator::Operator;
 use crate::model::limits::KEYSPACE_LEN_MAX;
 use crate::model::stats::Stats;
-use crate::replica::condition::End;
+use crate::replica::condition::ReplicaEnd;
 use crate::replica::error::{ForgetError, LimitError, ReadError, RetireError};
 use crate::roster::replica_set::ReplicaState;
 use crate::sync::departure;
@@ -27,7 +27,7 @@ use crate::sync::shared::Shared;
 pub struct Store {
     pub(crate) shared: Arc<Shared>,
     pub(super) groups: Arc<Groups>,
-    pub(super) rounds: Arc<Rounds>,
+    pub(super) rounds: Arc<CatchUpRounds>,
 }
 
 impl Store {
@@ -161,7 +161,7 @@ impl Store {
             let store = self.clone();
             let retired = self.shared.replica.while_wanted(async move {
                 let _retiring = departure::retire(&store.shared).await?;
-                store.end(End::Retired).await;
+                store.end(ReplicaEnd::Retired).await;
                 Ok(())
             });
             retired.await?
@@ -185,8 +185,9 @@ impl Store {
     /// on any replica that starts cut off from the others, and stays so beyond `purge_after`.
     ///
     /// A joining replica needs more than half of the other voters of its data centre, unless those
-    /// are absent. So one broken voter of three does not stop a new replica. With `Config::lan`,
-    /// the new replica is then ready within 30 s after it has copied the documents.
+    /// are absent. So one broken voter of three does not stop a new replica. With
+    /// `StoreConfig::lan`, the new replica is then ready within 30 s after it has copied the
+    /// documents.
     ///
     /// Suppose that you replace the disk of one of three voters. That voter stays unready until it
     /// reaches both other voters, because a `Quorum` write that was on the old disk may now exist
@@ -236,10 +237,10 @@ impl Store {
     /// free and `add_extension` may add a store again. Other handles of this store return
     /// [`ReadError::Closed`] and [`WriteError::Closed`](crate::WriteError::Closed).
     pub async fn close(self) {
-        unconstrained(self.end(End::Closed)).await;
+        unconstrained(self.end(ReplicaEnd::Closed)).await;
     }
 
-    async fn end(&self, how: End) {
+    async fn end(&self, how: ReplicaEnd) {
         let Shared { replica, spread, .. } = &*self.shared;
         if let Ok(node) = replica.node() {
             how.report_to(&node);

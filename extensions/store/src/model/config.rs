@@ -1,4 +1,4 @@
-//! [`Config`]: the settings of a replica.
+//! [`StoreConfig`]: the settings of a replica.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The timeouts, intervals and replica counts of a store. The methods of
 /// [`StoreExtension`](crate::StoreExtension) set and document them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Config {
+pub(crate) struct StoreConfig {
     pub(crate) timeout: Duration,
     pub(crate) exchange_interval: Duration,
     pub(crate) purge_interval: Duration,
@@ -24,7 +24,7 @@ pub(crate) struct Config {
     pub(crate) read_cache_len: usize,
 }
 
-impl Config {
+impl StoreConfig {
     /// Returns the time after which an absent replica loses its vote, and may be deregistered.
     pub(crate) fn absence_max(&self) -> Duration {
         self.forget_after.unwrap_or(WEEK)
@@ -42,7 +42,7 @@ impl Config {
     }
 }
 
-impl Default for Config {
+impl Default for StoreConfig {
     fn default() -> Self {
         Self {
             timeout: Duration::from_secs(5),

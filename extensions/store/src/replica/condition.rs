@@ -26,7 +26,7 @@ const STALL_FORGIVEN: Duration = Duration::from_secs(5);
 
 /// The way in which a replica has ended while its node goes on.
 #[derive(Clone, Copy)]
-pub(crate) enum End {
+pub(crate) enum ReplicaEnd {
     Closed,
     Retired,
 }
@@ -163,7 +163,7 @@ impl Replica {
     }
 }
 
-impl End {
+impl ReplicaEnd {
     /// Replaces the condition, so that the tasks of the replica can no longer change it.
     pub(crate) fn report_to(self, node: &Node) {
         let condition = node.condition(NAME);

@@ -47,7 +47,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use chinwag::monitoring::Condition;
 use chinwag::{Node, NodeId, NodeRuntime, Status};
 
-use crate::model::config::Config;
+use crate::model::config::StoreConfig;
 use crate::model::lock;
 use crate::model::stats::Stats;
 use crate::roster::raw::{Bounds, Invalid};
@@ -62,7 +62,7 @@ use standing::ReplicaStanding;
 /// The local copy of the store. Tasks and handlers share it. It does not keep its node alive.
 pub(crate) struct Replica {
     pub(crate) me: NodeId,
-    pub(crate) config: Config,
+    pub(crate) config: StoreConfig,
     pub(crate) disk: Arc<Disk>,
     pub(crate) documents: Documents,
     pub(crate) standing: ReplicaStanding,
@@ -79,7 +79,7 @@ impl Replica {
     pub(crate) async fn open(
         node: &Node,
         storage: Arc<dyn AnyStorage>,
-        config: Config,
+        config: StoreConfig,
     ) -> Result<Self, OpenError> {
         // This comes before any write, so that a storage of another cluster stays as it is.
         let cluster_name = ClusterName::check(node, &*storage).await?;

@@ -20,7 +20,7 @@ use crate::model::limits::{
     VALUE_LEN_MAX,
 };
 use crate::model::range::Range;
-use crate::replica::documents::index::{Contents, Listed};
+use crate::replica::documents::index::{Listed, RangeContents};
 use crate::roster::ledger::{RawLedger, RawMissedPurges};
 use crate::roster::participants::{RawRecords, ReplicaId};
 use crate::roster::raw::{Bounds, RawClock, RawCounter, RawStamp};
@@ -556,11 +556,11 @@ pub(crate) fn seqnos(
     Ok(seqnos.iter().map(|pair| (NodeId::new(pair.0.to_native()), pair.1.check())).collect())
 }
 
-impl From<Contents> for Compared {
-    fn from(contents: Contents) -> Self {
+impl From<RangeContents> for Compared {
+    fn from(contents: RangeContents) -> Self {
         match contents {
-            Contents::Children(sums) => Self::Children(sums),
-            Contents::Listed(list) => {
+            RangeContents::Children(sums) => Self::Children(sums),
+            RangeContents::Listed(list) => {
                 let triple = |Listed { hash, version }: &Listed| {
                     (*hash, version.stamp.get(), version.node.get())
                 };

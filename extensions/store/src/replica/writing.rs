@@ -28,7 +28,7 @@ use crate::roster::summary::ReplicaSummary;
 use crate::storage::any::StorageError;
 
 /// A local write that is durable.
-pub(crate) struct Kept {
+pub(crate) struct LocalWrite {
     /// The freshness and the summary with which to replicate it, from before it got its versions.
     pub(crate) sent_with: (RawFreshness, ReplicaSummary),
     pub(crate) documents: Vec<(Key, Document)>,
@@ -62,7 +62,7 @@ impl Replica {
         batch: Batch,
         caller: &mut CallerGuard<'_>,
         on_stored: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
-    ) -> Result<WriteOutcome<(Kept, T)>, WriteError> {
+    ) -> Result<WriteOutcome<(LocalWrite, T)>, WriteError> {
         let len = room_for(batch.values.iter().map(|(key, value)| (key, value.as_ref())));
         let replica = self.clone();
         let keyspace = name.to_owned();
@@ -103,7 +103,7 @@ impl Replica {
         keyspace: &str,
         batch: Batch,
         permit: &mut Permit,
-    ) -> Result<WriteOutcome<Kept>, WriteError> {
+    ) -> Result<WriteOutcome<LocalWrite>, WriteError> {
         // This replica may be the only one with the write, so purges must wait for it from now on.
         self.become_participant().await?;
 
@@ -138,7 +138,7 @@ impl Replica {
         stored?;
 
         self.counters().written += documents.len() as u64;
-        Ok(WriteOutcome::Stored(Kept { sent_with, documents, cancelled }))
+        Ok(WriteOutcome::Stored(LocalWrite { sent_with, documents, cancelled }))
     }
 
     /// Stores documents from another replica, unless they are stale or could revive purged keys,

@@ -40,7 +40,7 @@ impl Group {
 
 /// The rule for which replicas' answers count towards a consistency level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Counted {
+pub(crate) enum CountRule {
     /// Every answer counts.
     #[default]
     Copies,
@@ -50,7 +50,7 @@ pub(crate) enum Counted {
     Voters,
 }
 
-impl Counted {
+impl CountRule {
     /// Returns the rule for `level`. Levels with a fixed number only ask for copies, so any replica
     /// will do.
     pub(crate) const fn of(level: Consistency) -> Self {

@@ -19,7 +19,7 @@ use super::participants::ReplicaId;
 use super::state::SavedState;
 use super::summary::ReplicaSummary;
 use super::{Roster, Voter};
-use crate::model::config::Config;
+use crate::model::config::StoreConfig;
 
 /// A read-only snapshot of a replica's saved state and of the other live replicas.
 ///
@@ -27,7 +27,7 @@ use crate::model::config::Config;
 /// roster decides how many answers are enough.
 pub(crate) struct ReplicaSet<'a> {
     pub(crate) state: &'a SavedState,
-    pub(crate) config: &'a Config,
+    pub(crate) config: &'a StoreConfig,
     pub(crate) stance: Stance,
     pub(crate) data_center: &'a str,
     /// The other live replicas, in the order of their ids.

@@ -16,7 +16,7 @@ use super::replica_set::{LivePeer, PeerReport, ReplicaSet};
 use super::state::{Agreement, SavedState};
 use super::summary::{Phase, ReplicaSummary};
 use super::*;
-use crate::model::config::Config;
+use crate::model::config::StoreConfig;
 
 const LINEAGE: Lineage = Lineage::drawn(6);
 const DRAWN: Lineage = Lineage::drawn(98);
@@ -102,7 +102,7 @@ fn with<T>(
         }
     }
 
-    let config = Config { replicas_min: Some(least), ..Config::default() };
+    let config = StoreConfig { replicas_min: Some(least), ..StoreConfig::default() };
     let review = |replicas: &ReplicaSet<'_>| replicas.reviewed(WallTime::from_nanos(0), &leavers);
     let state = among(&state, &config, &live, review);
     among(&state, &config, &live, ask)
@@ -112,7 +112,7 @@ fn with<T>(
 /// participants.
 fn among<T>(
     state: &SavedState,
-    config: &Config,
+    config: &StoreConfig,
     live: &[(u64, Phase, StorageId)],
     ask: impl FnOnce(&ReplicaSet<'_>) -> T,
 ) -> T {

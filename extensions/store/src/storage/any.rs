@@ -103,20 +103,20 @@ pub(crate) trait AnyStorage: Send + Sync {
 /// A storage that a replica has open, with a channel that closes when the last `Arc` of this value
 /// is dropped. Closing the store waits on that channel. By then the storage has been dropped too,
 /// unless the user holds a clone of it.
-pub(crate) struct Opened {
+pub(crate) struct OpenStorage {
     // Declared first, so that the storage is dropped before the channel closes.
     storage: Arc<dyn AnyStorage>,
     _open: Sender<()>,
 }
 
-impl Opened {
+impl OpenStorage {
     pub(crate) fn new(storage: Arc<dyn AnyStorage>) -> (Arc<Self>, Receiver<()>) {
         let (sender, receiver) = async_channel::bounded(1);
         (Arc::new(Self { storage, _open: sender }), receiver)
     }
 }
 
-impl Deref for Opened {
+impl Deref for OpenStorage {
     type Target = dyn AnyStorage;
 
     fn deref(&self) -> &Self::Target {

@@ -268,16 +268,16 @@ impl Storage for RedbStorage {
 }
 
 /// A boxed read or write. Without the box, each crate that uses the storage would compile it again.
-type Operation<'a, T> = Pin<Box<dyn Future<Output = Result<T, RedbError>> + Send + Sync + 'a>>;
+type FileOperation<'a, T> = Pin<Box<dyn Future<Output = Result<T, RedbError>> + Send + Sync + 'a>>;
 
 impl RedbStorage {
     #[inline(never)]
-    fn write_boxed(&self, write: Write) -> Operation<'_, ()> {
+    fn write_boxed(&self, write: Write) -> FileOperation<'_, ()> {
         Box::pin(self.write(write))
     }
 
     #[inline(never)]
-    fn keyspaces_boxed(&self) -> Operation<'_, Vec<String>> {
+    fn keyspaces_boxed(&self) -> FileOperation<'_, Vec<String>> {
         Box::pin(self.read(reads::keyspaces))
     }
 
@@ -287,7 +287,7 @@ impl RedbStorage {
         keyspace: &str,
         after: Option<&Key>,
         max: usize,
-    ) -> Operation<'_, Vec<Entry>> {
+    ) -> FileOperation<'_, Vec<Entry>> {
         let keyspace = keyspace.to_owned();
         let after = after.cloned();
         Box::pin(self.read(move |database| reads::scan(database, &keyspace, after.as_ref(), max)))
@@ -299,14 +299,14 @@ impl RedbStorage {
         keyspace: &str,
         keys: &[Key],
         len_max: usize,
-    ) -> Operation<'_, Vec<Option<Document>>> {
+    ) -> FileOperation<'_, Vec<Option<Document>>> {
         let keyspace = keyspace.to_owned();
         let keys = keys.to_owned();
         Box::pin(self.read(move |database| reads::documents(database, &keyspace, &keys, len_max)))
     }
 
     #[inline(never)]
-    fn load_mark_boxed(&self, name: &str) -> Operation<'_, Option<Bytes>> {
+    fn load_mark_boxed(&self, name: &str) -> FileOperation<'_, Option<Bytes>> {
         let name = name.to_owned();
         Box::pin(self.read(move |database| reads::mark(database, &name)))
     }

@@ -13,7 +13,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use super::evidence::Tick;
-use super::exchange::{Exchange, Purpose};
+use super::exchange::{Exchange, ExchangeGoal};
 use super::peers;
 use super::shared::{Shared, UPKEEP_EVERY};
 use crate::replica::error::{ForgetError, RetireError};
@@ -115,7 +115,7 @@ async fn hand_over(shared: &Shared, asked: Tick, mut needed: usize) -> Result<bo
 
     let push = |peer| async move {
         // An exchange that resumes an earlier one can miss the writes since then.
-        while Exchange::run(shared, peer, Purpose::HandOver).await? < asked {}
+        while Exchange::run(shared, peer, ExchangeGoal::HandOver).await? < asked {}
         Ok::<_, Status>(peer)
     };
     let mut pushes: FuturesUnordered<_> = voters.into_iter().map(push).collect();

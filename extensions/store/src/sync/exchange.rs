@@ -31,7 +31,7 @@ use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 
 pub(crate) use transfer::is_unfinished;
-use transfer::{EMPTIED, Transfer};
+use transfer::{EMPTIED, ExchangeClient};
 
 /// The number of `Compare` requests after which pending differences are transferred even if they do
 /// not fill a message. An interrupted exchange resumes from the last such checkpoint.
@@ -39,7 +39,7 @@ const ROUNDS_MAX: usize = 16;
 
 /// The goal of an exchange: to make both replicas equal, or only to send the local documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum ExchangeGoal {
     Equalise,
     /// The local replica is about to depart. It only sends documents, and only to a voter.
     HandOver,
@@ -49,7 +49,7 @@ pub(crate) enum Purpose {
 pub(crate) struct Exchange<'a> {
     shared: &'a Shared,
     replica: &'a Arc<Replica>,
-    transfer: Transfer<'a>,
+    transfer: ExchangeClient<'a>,
     peer: NodeId,
     params: ExchangeParams,
     begun: Tick,
@@ -90,7 +90,7 @@ impl Surplus {
     /// Chooses the action for an exchange of the local replica, whose state is `state`, with a peer
     /// that has this `summary` and `watermark`.
     fn choose(
-        purpose: Purpose,
+        purpose: ExchangeGoal,
         state: &SavedState,
         summary: ReplicaSummary,
         watermark: Timestamp,
@@ -101,7 +101,7 @@ impl Surplus {
         }
 
         // A peer that is catching up fetches the documents itself. A hand-over cannot rely on that.
-        if summary.phase != Phase::Ready && purpose != Purpose::HandOver {
+        if summary.phase != Phase::Ready && purpose != ExchangeGoal::HandOver {
             return Self::Kept;
         }
 
@@ -157,7 +157,7 @@ impl<'a> Exchange<'a> {
     pub(crate) async fn run(
         shared: &'a Shared,
         peer: NodeId,
-        purpose: Purpose,
+        purpose: ExchangeGoal,
     ) -> Result<Tick, Status> {
         let begun = shared.readiness.evidence().tick();
         let replica = &shared.replica;
@@ -174,7 +174,7 @@ impl<'a> Exchange<'a> {
         }
         let roots = replica.checked(roots_of(&reply.body))?;
 
-        let is_handing_over = purpose == Purpose::HandOver;
+        let is_handing_over = purpose == ExchangeGoal::HandOver;
         // A replica that is catching up uses one peer at a time, or each would send it everything.
         let is_behind = replica.standing.summary().phase != Phase::Ready && !is_handing_over;
         let _only_one = if is_behind { Some(shared.catching_up.lock().await) } else { None };
@@ -196,7 +196,7 @@ impl<'a> Exchange<'a> {
         let ReplicaSummary { phase, storage, roster, .. } = summary;
         let params =
             ExchangeParams { epoch, phase, storage, roster, fetches: !is_handing_over, surplus };
-        let transfer = Transfer::new(replica, peer, summary)?;
+        let transfer = ExchangeClient::new(replica, peer, summary)?;
         let lost = AtomicUsize::new(0);
         let mut exchange = Self { shared, replica, transfer, peer, params, begun, began_at, lost };
 

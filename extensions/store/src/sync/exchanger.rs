@@ -12,7 +12,7 @@ use chinwag::{Event, Member, NodeId, Watch};
 use futures_lite::future::or;
 
 use super::discovery::LOOK_AGAIN;
-use super::exchange::{Exchange, Purpose, is_unfinished};
+use super::exchange::{Exchange, ExchangeGoal, is_unfinished};
 use super::shared::Shared;
 use crate::model::limits::EXCHANGES_MAX;
 use crate::model::lock;
@@ -303,7 +303,7 @@ impl ExchangeGuard {
     async fn run(self) {
         let shared = self.shared.clone();
         let runtime = shared.replica.runtime();
-        let Err(status) = Exchange::run(&shared, self.peer, Purpose::Equalise).await else {
+        let Err(status) = Exchange::run(&shared, self.peer, ExchangeGoal::Equalise).await else {
             shared.replica.counters().exchanges += 1;
             lock(&shared.setbacks).clear(self.peer);
             return;

@@ -258,12 +258,12 @@ where
 /// Recent response times of replicas. They set the delay before a backup request goes to another
 /// replica.
 #[derive(Debug, Default)]
-pub(crate) struct Patience {
-    latest: Mutex<Latest>,
+pub(crate) struct HedgeDelay {
+    latest: Mutex<RecentTimes>,
 }
 
 #[derive(Debug, Default)]
-struct Latest {
+struct RecentTimes {
     times: VecDeque<Duration>,
     /// The number of response times recorded since `wait` was last computed.
     since: usize,
@@ -281,7 +281,7 @@ const PATIENCE_FIRST: u32 = 50;
 /// requests.
 const PATIENCE_LEAST: Duration = Duration::from_millis(5);
 
-impl Patience {
+impl HedgeDelay {
     /// Records one response time, and periodically recomputes the 99th percentile.
     pub(crate) fn note(&self, time: Duration) {
         let mut latest = lock(&self.latest);

@@ -1,4 +1,4 @@
-//! [`Selection`]: which replicas a read or write asks, and whose answers count (PROTOCOL.md
+//! [`ReplicaPicker`]: which replicas a read or write asks, and whose answers count (PROTOCOL.md
 //! §6.3.1, §6.3.8, §6.3.14).
 
 use std::borrow::Cow;
@@ -21,7 +21,7 @@ use crate::model::lock;
 use crate::replica::error::TooFew;
 use crate::replica::members::is_replica;
 use crate::replica::{Failure, Replica};
-use crate::roster::count::{Counted, Group};
+use crate::roster::count::{CountRule, Group};
 use crate::roster::replica_set::ReplicaSet;
 use crate::roster::state::SavedState;
 use crate::roster::summary::ReplicaSummary;
@@ -40,7 +40,7 @@ pub(crate) enum Access {
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) quota: Quota,
-    pub(crate) counted: Counted,
+    pub(crate) counted: CountRule,
     /// The state of the local replica when the plan was made.
     pub(crate) state: Arc<SavedState>,
     /// The joining replicas that a read relies on too, because they bring the writes of another
@@ -179,7 +179,7 @@ impl Plan {
     /// Returns whether the plan is outdated, because the local roster or voting status has changed
     /// since it was made. A plan for which every answer counts is never outdated.
     pub(crate) fn is_void(&self, replica: &Replica) -> bool {
-        if self.counted == Counted::Copies {
+        if self.counted == CountRule::Copies {
             return false;
         }
 
@@ -203,7 +203,7 @@ impl Plan {
     /// Builds the error for an attempt with too few answers. The numbers include the local replica
     /// if its answer counts.
     pub(crate) fn too_few<T>(&self, gathered: Gathered<T>) -> TooFew {
-        let own = usize::from(self.counted != Counted::Voters || self.state.is_voting());
+        let own = usize::from(self.counted != CountRule::Voters || self.state.is_voting());
         let answered = gathered.met + own;
         let needed = self.quota.needed() + own;
         TooFew { answered, needed, failures: gathered.failures }
@@ -223,9 +223,9 @@ impl Plan {
         let agrees = summary.holds(roster.id())
             && (self.merging.is_empty() || self.state.shares_participants(&summary));
         let counts = match self.counted {
-            Counted::Copies => true,
-            Counted::Replicas => agrees,
-            Counted::Voters => {
+            CountRule::Copies => true,
+            CountRule::Replicas => agrees,
+            CountRule::Voters => {
                 agrees && (summary.votes_in(roster, peer) || self.merging.contains(&peer))
             }
         };
@@ -253,7 +253,7 @@ impl Plan {
         generation: u64,
         until: Instant,
     ) -> Result<(), Status> {
-        if self.counted == Counted::Copies {
+        if self.counted == CountRule::Copies {
             return Ok(());
         }
 
@@ -286,7 +286,7 @@ async fn fail_unless_connected<T>(node: &Node, peer: NodeId, until: Instant) -> 
 
 /// Chooses the replicas that a read or write asks, by the node's selector or by distance.
 #[derive(Default)]
-pub(crate) struct Selection {
+pub(crate) struct ReplicaPicker {
     /// The cached topology of the replicas in the latest membership view. The next topology is
     /// derived from it, so the selector's rotation continues across views.
     topology: Mutex<Option<Arc<Topology>>>,
@@ -296,7 +296,7 @@ pub(crate) struct Selection {
     reported: Mutex<BTreeSet<NodeId>>,
 }
 
-impl Selection {
+impl ReplicaPicker {
     /// Plans which replicas to ask for `level`, suspects last, and how many must answer. Fails if
     /// too few replicas are live.
     pub(crate) fn plan(
@@ -311,7 +311,7 @@ impl Selection {
         let local = |state| {
             Ok(Plan {
                 quota: Quota::default(),
-                counted: Counted::Copies,
+                counted: CountRule::Copies,
                 state,
                 merging: BTreeSet::new(),
                 view,
@@ -326,13 +326,13 @@ impl Selection {
             return local(state);
         }
 
-        let counted = Counted::of(level);
-        let is_counted_read = access == Access::Read && counted != Counted::Copies;
+        let counted = CountRule::of(level);
+        let is_counted_read = access == Access::Read && counted != CountRule::Copies;
         let (groups, merging, mut remote, is_alone) =
             replica.standing.replicas_in(node, &state, |replicas| {
                 let mut groups = replicas.groups(level);
                 let merging = if is_counted_read { replicas.merging() } else { BTreeSet::new() };
-                if counted == Counted::Voters && !merging.is_empty() {
+                if counted == CountRule::Voters && !merging.is_empty() {
                     groups.push(replicas.merge_group(level, &merging));
                 }
                 let is_write = access == Access::Write;
@@ -358,7 +358,7 @@ impl Selection {
         if !remote.is_empty() {
             // One remote copy is enough. But without a selector, the levels that ask for a number
             // of copies spread them as the default selector does.
-            let spreads = counted == Counted::Copies && !node.has_selector();
+            let spreads = counted == CountRule::Copies && !node.has_selector();
             let local_max = if spreads { 0 } else { groups[0].needed.saturating_sub(1) };
             nearest::limit_local(&mut order, local_max, |(id, _)| !remote.contains(id));
         }

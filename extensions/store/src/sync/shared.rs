@@ -15,17 +15,17 @@ use super::clock_refresh::ClockRefresh;
 use super::cuts::Cuts;
 use super::discovery::StoreDiscovery;
 use super::exchange::Walk;
-use super::gather::Patience;
+use super::gather::HedgeDelay;
 use super::readiness::Readiness;
-use super::selection::{Access, Plan, Selection};
+use super::selection::{Access, Plan, ReplicaPicker};
 use super::setbacks::Setbacks;
 use super::spread::Spread;
-use crate::model::config::Config;
+use crate::model::config::StoreConfig;
 use crate::model::lock;
 use crate::replica::error::ReadError;
 use crate::replica::{Failure, Replica};
 use crate::roster::changes::Intent;
-use crate::roster::count::Counted;
+use crate::roster::count::CountRule;
 use crate::roster::replica_set::ReplicaSet;
 
 /// The interval at which a replica checks for changes that no event reports: to its own metadata,
@@ -36,11 +36,11 @@ pub(crate) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct Shared {
     pub(crate) replica: Arc<Replica>,
     pub(crate) spread: Arc<Spread>,
-    pub(crate) config: Config,
-    pub(crate) selection: Selection,
-    pub(crate) read_patience: Patience,
+    pub(crate) config: StoreConfig,
+    pub(crate) selection: ReplicaPicker,
+    pub(crate) read_patience: HedgeDelay,
     /// Writes have their own response times, because they may ask farther replicas than reads.
-    pub(crate) write_patience: Patience,
+    pub(crate) write_patience: HedgeDelay,
     pub(crate) readiness: Readiness,
     /// The resume point of each peer's interrupted exchange.
     pub(crate) walks: Mutex<BTreeMap<NodeId, Walk>>,
@@ -74,9 +74,9 @@ impl Shared {
             replica,
             spread,
             config,
-            selection: Selection::default(),
-            read_patience: Patience::default(),
-            write_patience: Patience::default(),
+            selection: ReplicaPicker::default(),
+            read_patience: HedgeDelay::default(),
+            write_patience: HedgeDelay::default(),
             walks: Mutex::default(),
             setbacks: Mutex::default(),
             cuts: Mutex::default(),
@@ -146,7 +146,7 @@ impl Shared {
         mut until: Instant,
     ) -> Result<Plan, SelectError> {
         let replica = &self.replica;
-        let counts = Counted::of(level) != Counted::Copies;
+        let counts = CountRule::of(level) != CountRule::Copies;
 
         // The waits are boxed: they are rare, and would enlarge the future of every read and write.
         let is_unsure = counts && self.is_starting(node.now().mono) && self.is_unsure(level);

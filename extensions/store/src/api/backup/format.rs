@@ -20,13 +20,13 @@ const BLOCK_LEN: usize = 256 << 10;
 const _: () =
     assert!(BLOCK_LEN + KEY_LEN_MAX + VALUE_LEN_MAX + 2 * size_of::<u32>() <= BATCH_LEN_MAX);
 
-pub(super) struct Writer<W> {
+pub(super) struct BackupWriter<W> {
     output: W,
     /// The checksum of all blocks so far, which also shows a block that is missing or moved.
     checksum: Hasher,
 }
 
-impl<W: AsyncWrite + Unpin> Writer<W> {
+impl<W: AsyncWrite + Unpin> BackupWriter<W> {
     pub(super) async fn begin(mut output: W) -> io::Result<Self> {
         output.write_all(&MAGIC).await?;
         output.write_all(&VERSION.to_le_bytes()).await?;
@@ -76,19 +76,19 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
     bytes.extend(field);
 }
 
-pub(super) struct Reader<R> {
+pub(super) struct BackupReader<R> {
     input: R,
     checksum: Hasher,
     offset: u64,
 }
 
 /// Some documents of one keyspace.
-pub(super) struct Block {
+pub(super) struct BackupBlock {
     pub(super) keyspace: String,
     pub(super) documents: Vec<(Key, Bytes)>,
 }
 
-impl<R: AsyncRead + Unpin> Reader<R> {
+impl<R: AsyncRead + Unpin> BackupReader<R> {
     pub(super) async fn begin(input: R) -> Result<Self, ImportError> {
         let mut reader = Self { input, checksum: Hasher::new(), offset: 0 };
 
@@ -107,7 +107,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     /// Returns the next block once its checksum is verified, or `None` at the end of the backup.
-    pub(super) async fn next(&mut self) -> Result<Option<Block>, ImportError> {
+    pub(super) async fn next(&mut self) -> Result<Option<BackupBlock>, ImportError> {
         let damaged = ImportError::Damaged(self.offset);
         let len = self.number().await?;
         if len as usize > BATCH_LEN_MAX {
@@ -125,7 +125,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
 
         if !body.is_empty() {
-            return Block::parse(&body).map(Some).ok_or(damaged);
+            return BackupBlock::parse(&body).map(Some).ok_or(damaged);
         }
 
         // An empty block ends the backup, so no byte may follow it.
@@ -150,7 +150,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 }
 
-impl Block {
+impl BackupBlock {
     fn parse(mut body: &[u8]) -> Option<Self> {
         let keyspace = str::from_utf8(take_field(&mut body)?).ok()?.to_owned();
         let mut documents = Vec::new();

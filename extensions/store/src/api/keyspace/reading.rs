@@ -15,7 +15,7 @@ use crate::replica::disk::stall::Hung;
 use crate::replica::error::{ReadError, TooFew};
 use crate::replica::wire::{self, Named, Read, ReplicateReply};
 use crate::replica::writing::Sender;
-use crate::roster::count::Counted;
+use crate::roster::count::CountRule;
 use crate::roster::summary::ReplicaSummary;
 use crate::storage::any::StorageError;
 use crate::sync::gather::Waits;
@@ -61,7 +61,7 @@ impl Keyspace {
     ) -> Result<Vec<Option<Document>>, ReadError> {
         // This is checked before the read, because the copy may end in between.
         let may_miss =
-            Counted::of(level) == Counted::Copies && !self.shared.readiness.has_first_copy();
+            CountRule::of(level) == CountRule::Copies && !self.shared.readiness.has_first_copy();
 
         let mut documents = self.read_at(&keys, level, timeout).await?;
         if may_miss && documents.contains(&None) {
@@ -142,7 +142,7 @@ impl Keyspace {
         let replica = &self.shared.replica;
         let config = &self.shared.config;
         let is_merging = plan.merging.contains(&replica.me) && plan.state.is_intact();
-        let is_remote = plan.counted != Counted::Copies && !plan.state.is_voting() && !is_merging;
+        let is_remote = plan.counted != CountRule::Copies && !plan.state.is_voting() && !is_merging;
 
         let mut held = if is_remote {
             vec![None; keys.len()]
@@ -301,7 +301,7 @@ impl Reading<'_> {
             ReplicateReply::Kept { .. } => Ok(()),
             // Old documents were refused because they may have been deleted. A level that does not
             // count voters can do without them.
-            ReplicateReply::Forgotten if self.plan.counted != Counted::Voters => Ok(()),
+            ReplicateReply::Forgotten if self.plan.counted != CountRule::Voters => Ok(()),
             // The reply predates a purge, the peer may not supply old documents, or the local
             // replica has too many keyspaces.
             ReplicateReply::Stale { .. } | ReplicateReply::Forgotten | ReplicateReply::Full => {

@@ -17,7 +17,7 @@ use super::Keyspace;
 use crate::model::key::Key;
 use crate::model::limits::BATCH_MAX;
 use crate::replica::documents::paging::PagePart;
-use crate::replica::documents::watchers::{Interest, ReadAhead, Subscription};
+use crate::replica::documents::watchers::{ReadAhead, WatchGuard, WatchInterest};
 use crate::replica::error::ReadError;
 
 /// The bytes of keys and values at which a watcher's page ends. Each slow watcher holds a page, so
@@ -40,7 +40,7 @@ pub struct Update {
 /// It is a [`Stream`] too, which ends where [`Watcher::next`] returns [`ReadError::Closed`].
 pub struct Watcher {
     keyspace: Keyspace,
-    subscription: Subscription,
+    subscription: WatchGuard,
     /// The key whose value `next` is reading. It stays set if that read fails or is cancelled, so
     /// that the next call retries the key.
     delivery: Option<Key>,
@@ -227,7 +227,7 @@ impl Watcher {
     }
 }
 
-async fn wait_for_change(interest: Arc<Interest>) -> Option<Result<PagePart, ReadError>> {
+async fn wait_for_change(interest: Arc<WatchInterest>) -> Option<Result<PagePart, ReadError>> {
     interest.waker.notified().await;
     None
 }

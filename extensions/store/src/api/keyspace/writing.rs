@@ -24,8 +24,8 @@ use crate::replica::disk::queue::CallerGuard;
 use crate::replica::documents::batch::{Batch, Callers};
 use crate::replica::error::{TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, PurgeToken, Replicate};
-use crate::replica::writing::{Kept, WriteOutcome};
-use crate::roster::count::Counted;
+use crate::replica::writing::{LocalWrite, WriteOutcome};
+use crate::roster::count::CountRule;
 use crate::roster::replica_set::ReplicaSet;
 use crate::roster::summary::ReplicaSummary;
 use crate::storage::any::StorageError;
@@ -195,7 +195,7 @@ impl Keyspace {
         let must_wait = |replicas: &ReplicaSet<'_>| {
             // A replica that has met no store knows no voter that it could wait for. But one whose
             // volume may be missing would lose the write when the volume returns.
-            let has_voters = plan.counted != Counted::Copies || replicas.has_met_store();
+            let has_voters = plan.counted != CountRule::Copies || replicas.has_met_store();
             (has_voters || replicas.may_lack_volume()) && !self.shared.is_announced(replicas)
         };
         self.shared.replica.standing.replicas(must_wait).unwrap_or(false)
@@ -246,7 +246,7 @@ struct Stored {
     local_time: Duration,
     /// The deadline for the replicas' acknowledgements.
     until: Instant,
-    kept: Kept,
+    kept: LocalWrite,
 }
 
 /// Some `documents` of a stored write, which are being sent to the replicas that its consistency

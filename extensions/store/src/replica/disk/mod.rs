@@ -44,7 +44,7 @@ use crate::model::document::{Document, Entry};
 use crate::model::key::Key;
 use crate::model::lock;
 use crate::model::stats::Stats;
-use crate::storage::any::{AnyStorage, Closed, Opened, StorageError};
+use crate::storage::any::{AnyStorage, Closed, OpenStorage, StorageError};
 
 use pace::ReadPace;
 use queue::WriteQueue;
@@ -57,7 +57,7 @@ pub(crate) struct Disk {
     /// The store's `timeout`, from which a write counts as late.
     timeout: Duration,
     /// The open storage, or `None` once the store is closed.
-    storage: Arc<Mutex<Option<Arc<Opened>>>>,
+    storage: Arc<Mutex<Option<Arc<OpenStorage>>>>,
     /// A channel that closes when the storage has been dropped.
     is_dropped: Receiver<()>,
     /// Whether the storage has ever returned `Pending`.
@@ -82,7 +82,7 @@ impl Disk {
         timeout: Duration,
         counters: Arc<Mutex<Stats>>,
     ) -> Self {
-        let (storage, is_dropped) = Opened::new(storage);
+        let (storage, is_dropped) = OpenStorage::new(storage);
         Self {
             me: node.id(),
             node: node.downgrade(),
@@ -114,7 +114,7 @@ impl Disk {
     }
 
     /// Returns a handle to the storage. [`Self::closed`] waits until all handles are dropped.
-    pub(super) fn storage(&self) -> Result<Arc<Opened>, StorageError> {
+    pub(super) fn storage(&self) -> Result<Arc<OpenStorage>, StorageError> {
         lock(&self.storage).clone().ok_or_else(closed_error)
     }
 
@@ -184,7 +184,7 @@ impl Disk {
     /// the node has ended.
     pub(super) async fn call<T: Send + 'static>(
         &self,
-        call: impl FnOnce(&Opened) -> BoxFuture<Result<T, StorageError>> + Send + 'static,
+        call: impl FnOnce(&OpenStorage) -> BoxFuture<Result<T, StorageError>> + Send + 'static,
     ) -> Result<T, StorageError> {
         // The future returns `None` if the store is closed, which is no failure of the storage.
         let storage = self.storage.clone();

@@ -32,12 +32,12 @@ pub(crate) struct Index {
 /// The checksum of a hash range: the wrapping sum of its entries' hashes, and the number of
 /// entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sum {
+pub(crate) struct RangeSum {
     pub(crate) sum: u64,
     pub(crate) count: u64,
 }
 
-impl Sum {
+impl RangeSum {
     const fn add(&mut self, checksum: u64) {
         self.sum = self.sum.wrapping_add(checksum);
         self.count += 1;
@@ -58,7 +58,7 @@ pub(crate) struct Listed {
 
 /// The description of a hash range that a replica sends to a peer whose sum for the range differs.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Contents {
+pub(crate) enum RangeContents {
     /// The hash sums of the range's 16 subranges, in order.
     Children(Vec<u64>),
     /// The entries of the range.
@@ -159,21 +159,21 @@ impl Index {
     }
 
     /// Returns the hash sum and the number of the entries in `range`.
-    pub(crate) fn sum(&self, range: Range) -> Sum {
+    pub(crate) fn sum(&self, range: Range) -> RangeSum {
         self.tree.sum(range)
     }
 
     /// Describes `range` for a peer whose sum differs: lists the entries if they are few or the
     /// range cannot be split, and otherwise gives the subranges' sums (PROTOCOL.md §6.4.2).
-    pub(crate) fn contents(&self, range: Range) -> Contents {
+    pub(crate) fn contents(&self, range: Range) -> RangeContents {
         if range.depth >= DEPTH_MAX || self.sum(range).count <= LISTED_MAX as u64 {
             let mut list = self.list(range);
             // Only deliberately colliding keys can exceed this limit. The excess is not compared.
             list.truncate(BATCH_MAX);
-            return Contents::Listed(list);
+            return RangeContents::Listed(list);
         }
 
-        Contents::Children(range.children().map(|child| self.sum(child).sum).collect())
+        RangeContents::Children(range.children().map(|child| self.sum(child).sum).collect())
     }
 
     /// Returns the key hash and version of every entry in `range`, in hash order.

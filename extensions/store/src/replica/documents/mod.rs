@@ -63,10 +63,10 @@ use arriving::Arriving;
 use cache::ReadCache;
 use changing::Changing;
 use fence::PurgeFence;
-use index::{Contents, Index};
+use index::{Index, RangeContents};
 use keyspace_state::KeyspaceState;
 use merging::Merging;
-use watchers::{Interest, ReadAhead, Subscription, Watchers, Watching};
+use watchers::{ReadAhead, WatchGuard, WatchInterest, Watchers, Watching};
 
 /// The indexes of all keyspaces, and everything that must change together with them.
 pub(crate) struct Documents {
@@ -221,7 +221,7 @@ impl Documents {
     }
 
     /// Describes the hash range `range` for a peer whose sum of it differs.
-    pub(crate) fn contents(&self, keyspace: &str, range: Range) -> Contents {
+    pub(crate) fn contents(&self, keyspace: &str, range: Range) -> RangeContents {
         self.index(keyspace, |index| index.contents(range))
     }
 
@@ -354,18 +354,18 @@ impl Documents {
 
     /// Subscribes to the keys of `keyspace` that start with `prefix`. Dropping the result ends the
     /// subscription.
-    pub(crate) fn watch(&self, keyspace: Arc<str>, prefix: &[u8]) -> Subscription {
+    pub(crate) fn watch(&self, keyspace: Arc<str>, prefix: &[u8]) -> WatchGuard {
         // The index stays locked, so no change is missed between listing the keys and subscribing.
         self.index(&keyspace.clone(), |index| self.watchers.subscribe(keyspace, prefix, index))
     }
 
     /// Removes and returns the next key to deliver to a watcher, or `None` if no key is pending.
-    pub(crate) fn next_delivery(&self, interest: &Interest) -> Option<Key> {
+    pub(crate) fn next_delivery(&self, interest: &WatchInterest) -> Option<Key> {
         self.index(&interest.keyspace, |index| interest.next_delivery(index))
     }
 
     /// Takes `key`, which a watcher has read ahead, for delivery.
-    pub(crate) fn take_read_ahead(&self, interest: &Interest, key: &Key) -> ReadAhead {
+    pub(crate) fn take_read_ahead(&self, interest: &WatchInterest, key: &Key) -> ReadAhead {
         self.index(&interest.keyspace, |index| interest.take_read_ahead(key, index))
     }
 

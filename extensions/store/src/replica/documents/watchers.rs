@@ -1,8 +1,8 @@
 //! [`Watchers`]: tracks the changed keys that each watcher has yet to receive (PROTOCOL.md
 //! §6.3.11).
 //!
-//! - A watcher's [`Interest`] has its *pending* keys, but no values. A key's *delivery* has its
-//!   value of that moment, so several changes of one key are delivered as one.
+//! - A watcher's [`WatchInterest`] has its *pending* keys, but no values. A key's *delivery* has
+//!   its value of that moment, so several changes of one key are delivered as one.
 //! - A watcher *reads ahead* the values of its next keys. They stay pending, and a change of one
 //!   outdates its value.
 //! - The *initial* keys are those that had a document when the watch began, and not a tombstone.
@@ -30,11 +30,11 @@ pub(super) struct Watchers(Arc<Mutex<ByKeyspace>>);
 type ByKeyspace = BTreeMap<Arc<str>, ByPrefix>;
 
 /// The subscriptions to each prefix, by a number that no other one to that prefix has.
-type ByPrefix = BTreeMap<Vec<u8>, BTreeMap<u64, Arc<Interest>>>;
+type ByPrefix = BTreeMap<Vec<u8>, BTreeMap<u64, Arc<WatchInterest>>>;
 
 /// A guard that keeps an interest among the [`Watchers`]. Its drop does not lock the index.
-pub(crate) struct Subscription {
-    pub(crate) interest: Arc<Interest>,
+pub(crate) struct WatchGuard {
+    pub(crate) interest: Arc<WatchInterest>,
     pub(crate) prefix: Vec<u8>,
     number: u64,
     all: Arc<Mutex<ByKeyspace>>,
@@ -50,7 +50,7 @@ pub(crate) enum ReadAhead {
 }
 
 /// One watcher's subscription to a key prefix in a keyspace, with its undelivered keys.
-pub(crate) struct Interest {
+pub(crate) struct WatchInterest {
     pub(super) keyspace: Arc<str>,
     pending: Mutex<PendingKeys>,
     /// Notified when a key becomes pending, and when the store is closed.
@@ -80,28 +80,23 @@ struct PendingKeys {
 pub(super) struct Watching<'a> {
     by_prefix: &'a ByPrefix,
     /// The watchers to wake once the index is unlocked.
-    to_wake: Vec<Arc<Interest>>,
+    to_wake: Vec<Arc<WatchInterest>>,
 }
 
 impl Watchers {
     /// Subscribes to the keys of `keyspace` that start with `prefix`. Those that have a document in
     /// `index` become the initial keys. Dropping the result ends the subscription.
-    pub(super) fn subscribe(
-        &self,
-        keyspace: Arc<str>,
-        prefix: &[u8],
-        index: &Index,
-    ) -> Subscription {
+    pub(super) fn subscribe(&self, keyspace: Arc<str>, prefix: &[u8], index: &Index) -> WatchGuard {
         let initial = index.prefixed(prefix).cloned().collect();
         let pending = Mutex::new(PendingKeys { initial, ..PendingKeys::default() });
-        let interest = Arc::new(Interest { keyspace, pending, waker: Notify::new() });
+        let interest = Arc::new(WatchInterest { keyspace, pending, waker: Notify::new() });
 
         let mut all = lock(&self.0);
         let by_prefix = all.entry(interest.keyspace.clone()).or_default();
         let interests = by_prefix.entry(prefix.to_vec()).or_default();
         let number = interests.last_key_value().map_or(0, |(last, _)| last + 1);
         interests.insert(number, interest.clone());
-        Subscription { interest, prefix: prefix.to_vec(), number, all: self.0.clone() }
+        WatchGuard { interest, prefix: prefix.to_vec(), number, all: self.0.clone() }
     }
 
     /// Calls `change` with the subscriptions to `keyspace`. Returns its result, and the watchers
@@ -110,7 +105,7 @@ impl Watchers {
         &self,
         keyspace: &str,
         change: impl FnOnce(&mut Watching<'_>) -> T,
-    ) -> (T, Vec<Arc<Interest>>) {
+    ) -> (T, Vec<Arc<WatchInterest>>) {
         let all = lock(&self.0);
         let none = ByPrefix::new();
         let by_prefix = all.get(keyspace).unwrap_or(&none);
@@ -135,7 +130,7 @@ impl Watchers {
     }
 }
 
-impl Drop for Subscription {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
         let mut all = lock(&self.all);
         let by_prefix = all.get_mut(&self.interest.keyspace).expect("it lists this subscription");
@@ -152,7 +147,7 @@ impl Drop for Subscription {
 }
 
 /// Returns the subscriptions whose prefix begins `key`, without visiting all prefixes.
-fn interested(by_prefix: &ByPrefix, key: &Key) -> Vec<Arc<Interest>> {
+fn interested(by_prefix: &ByPrefix, key: &Key) -> Vec<Arc<WatchInterest>> {
     let mut rest = key.as_bytes();
     let mut found = Vec::new();
 
@@ -173,7 +168,7 @@ fn interested(by_prefix: &ByPrefix, key: &Key) -> Vec<Arc<Interest>> {
     found
 }
 
-impl Interest {
+impl WatchInterest {
     /// Records a change of `key`. Returns whether the watcher may be waiting for it.
     fn note_change(&self, key: &Key, had_document: bool, has_document: bool) -> bool {
         let pending = &mut *lock(&self.pending);
@@ -317,7 +312,7 @@ impl Watching<'_> {
     /// `after`, and lists those to wake. `None` stands for no document.
     fn queue_change(
         &mut self,
-        interests: impl Iterator<Item = Arc<Interest>>,
+        interests: impl Iterator<Item = Arc<WatchInterest>>,
         key: &Key,
         before: Option<Version>,
         after: Option<Version>,

@@ -39,7 +39,7 @@ use super::disk::Disk;
 use super::error::{Failure, WriteError};
 use super::wire::{PurgeToken, RawFreshness, Seqno};
 use super::{condition, members};
-use crate::model::config::Config;
+use crate::model::config::StoreConfig;
 use crate::model::limits::CLOCK_LAST;
 use crate::model::{Logged, lock};
 use crate::roster::clocks::Clocks;
@@ -59,7 +59,7 @@ pub(super) use loading::load;
 pub(crate) struct ReplicaStanding {
     me: NodeId,
     node: WeakNode,
-    config: Config,
+    config: StoreConfig,
     pub(crate) permit: Permit,
     /// Whether this replica has founded a new store since it started.
     has_founded: AtomicBool,
@@ -96,7 +96,7 @@ impl ReplicaStanding {
     pub(super) fn new(
         node: &Node,
         disk: Arc<Disk>,
-        config: Config,
+        config: StoreConfig,
         state: SavedState,
         seqnos: u64,
     ) -> Self {

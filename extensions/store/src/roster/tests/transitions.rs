@@ -43,7 +43,7 @@ fn new_replica(number: u64, storage: StorageId) -> SavedState {
 /// Calls `ask` with the replica set of `state`. Its only peer is voter 3, which has the same
 /// roster.
 fn replicas<T>(state: &SavedState, ask: impl FnOnce(&ReplicaSet<'_>) -> T) -> T {
-    let config = &Config::default();
+    let config = &StoreConfig::default();
     let data_center = dc(3);
     let storage = voter(3).storage;
     let summary = ReplicaSummary {

@@ -8,7 +8,7 @@ use chinwag_journal::FullFile;
 use super::error::RedbError;
 use super::layout;
 use super::pacing::Pacing;
-use super::recent::{Database, Recent};
+use super::recent::{Database, RecentWrites};
 use crate::model::lock;
 
 /// The file of a storage. Only one thread may write to it or recover it at a time.
@@ -155,7 +155,7 @@ impl StoreFile {
 /// Saves the journal's records in a database that has just opened, as far as the disk has space.
 fn finish_opening(mut database: Database) -> Result<Database, RedbError> {
     // A checkpoint does not record its progress, so writes would wait while it is repeated.
-    database.empty(Recent::removals_first).map_err(RedbError::of_redb)?;
+    database.empty(RecentWrites::removals_first).map_err(RedbError::of_redb)?;
     database.compact_if(layout::is_nearly_empty).map_err(RedbError::of_redb)?;
     Ok(database)
 }

@@ -1,4 +1,4 @@
-//! The layout of the file: four tables, read by [`TableReader`] and written by [`Tables`].
+//! The layout of the file: four tables, read by [`TableReader`] and written by [`WriteTables`].
 //!
 //! Versions and values are in separate tables, so that the scan at startup and the version check
 //! before a write read no values.
@@ -87,7 +87,7 @@ fn create_tables(database: &Database) -> Result<(), redb::Error> {
 
 pub(super) fn fill(writes: &WriteTransaction) -> Result<(), redb::Error> {
     writes.open_table(HEAD)?.insert(FORMAT_ENTRY, FORMAT)?;
-    Tables::open(writes).map(drop)
+    WriteTables::open(writes).map(drop)
 }
 
 /// Returns whether the documents take under a sixteenth of a database of `len` bytes. redb's own
@@ -203,13 +203,13 @@ pub(super) fn mark(reads: &ReadTransaction, name: &str) -> Result<Option<Bytes>,
 }
 
 /// The store's tables, opened in one write transaction.
-pub(super) struct Tables<'a> {
+pub(super) struct WriteTables<'a> {
     versions: Table<'a, RowKey, StoredVersion>,
     values: Table<'a, RowKey, &'static [u8]>,
     marks: Table<'a, &'static str, &'static [u8]>,
 }
 
-impl<'a> Tables<'a> {
+impl<'a> WriteTables<'a> {
     pub(super) fn open(writes: &'a WriteTransaction) -> Result<Self, redb::Error> {
         Ok(Self {
             versions: writes.open_table(VERSIONS)?,

@@ -1,4 +1,4 @@
-//! [`Recent`]: the changes of a store that are in the journal, and not yet in redb's tables.
+//! [`RecentWrites`]: the changes of a store that are in the journal, and not yet in redb's tables.
 //!
 //! The body of a record is a sequence of changes, each of which begins with a tag of one byte. A
 //! version is a timestamp and a node id of 8 bytes each, little-endian. The other parts are
@@ -21,7 +21,7 @@ use chinwag::{NodeId, Timestamp};
 use chinwag_journal::{Changes, Journal, field};
 use redb::{Error, WriteTransaction};
 
-use super::layout::Tables;
+use super::layout::WriteTables;
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 
@@ -35,11 +35,11 @@ const MARK: u8 = 4;
 const PART_KEYS: usize = 512;
 
 /// The open file of a store.
-pub(super) type Database = Journal<Recent>;
+pub(super) type Database = Journal<RecentWrites>;
 
 /// The combined effect of consecutive writes.
 #[derive(Default)]
-pub(super) struct Recent {
+pub(super) struct RecentWrites {
     /// The changed keys of each keyspace. A key that was removed has `None`.
     pub(super) keyspaces: BTreeMap<String, BTreeMap<Key, Option<Document>>>,
     pub(super) marks: BTreeMap<String, Bytes>,
@@ -48,7 +48,7 @@ pub(super) struct Recent {
     part_starts: OnceLock<Vec<(String, Key)>>,
 }
 
-impl Recent {
+impl RecentWrites {
     /// Combines `changes`, which are oldest first. Returns the deletes and purges, and then the
     /// rest, because on a full disk the former make room for the latter.
     pub(super) fn removals_first(changes: &[&Self]) -> Vec<Self> {
@@ -103,7 +103,7 @@ impl Recent {
     }
 }
 
-impl Changes for Recent {
+impl Changes for RecentWrites {
     fn add(&mut self, mut body: Bytes) -> Option<()> {
         self.part_starts.take();
 
@@ -140,7 +140,7 @@ impl Changes for Recent {
     }
 
     fn save_parts(&self, parts: Range<usize>, writes: &WriteTransaction) -> Result<(), Error> {
-        let mut tables = Tables::open(writes)?;
+        let mut tables = WriteTables::open(writes)?;
         let documents = self.documents_from(self.start_of(parts.start));
         for ((keyspace, key), document) in documents.take(parts.len() * PART_KEYS) {
             tables.set(keyspace, key, document)?;

@@ -163,7 +163,7 @@ fn a_peer_that_answers_nonsense_is_given_up() {
                 keyspace.put(key, "to stay", Consistency::None).await.expect("local");
             }
             let begun = world.now();
-            let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise)
+            let error = Exchange::run(&store.shared, nodes[1].id(), ExchangeGoal::Equalise)
                 .await
                 .expect_err("a lie");
             assert!(error.message.contains("not allowed"), "{lie:?}: {error}");
@@ -313,7 +313,7 @@ fn a_peer_that_always_has_more_holds_no_exchange_for_ever() {
         let store = nodes[0].add_extension(extension).await.expect("it starts");
         nodes[1].add_service(Dripping(nodes[1].clone(), store.clone())).expect("added");
         let begun = world.now();
-        let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise).await;
+        let error = Exchange::run(&store.shared, nodes[1].id(), ExchangeGoal::Equalise).await;
         assert_eq!(error.expect_err("it does not end").message, TOO_LONG);
         let took = world.now() - begun;
         assert!(took < secs(1) * (EXCHANGE_TIMEOUTS_MAX + 1), "{took:?}");
@@ -392,7 +392,7 @@ fn a_peer_that_is_emptied_meanwhile_ends_the_exchange() {
         let extension = StoreExtension::new(filled(0..10, 1).await).replicas_at_least(1);
         let store = nodes[0].add_extension(extension).await.expect("it starts");
         nodes[1].add_service(Emptied(store.clone())).expect("added");
-        let error = Exchange::run(&store.shared, nodes[1].id(), Purpose::Equalise)
+        let error = Exchange::run(&store.shared, nodes[1].id(), ExchangeGoal::Equalise)
             .await
             .expect_err("it is emptied");
         assert_eq!(error.message, EMPTIED);

@@ -1,4 +1,4 @@
-//! [`Transfer`]: sends the requests of an exchange within its limits, and moves documents
+//! [`ExchangeClient`]: sends the requests of an exchange within its limits, and moves documents
 //! (PROTOCOL.md §6.4.5).
 
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(crate) fn is_unfinished(status: &Status) -> bool {
 }
 
 /// The client of one exchange.
-pub(super) struct Transfer<'a> {
+pub(super) struct ExchangeClient<'a> {
     replica: &'a Arc<Replica>,
     client: Client<StoreService>,
     /// The peer's summary at the start of the exchange.
@@ -59,7 +59,7 @@ pub(super) struct Transfer<'a> {
     pushes: Background<'a>,
 }
 
-impl<'a> Transfer<'a> {
+impl<'a> ExchangeClient<'a> {
     pub(super) fn new(
         replica: &'a Arc<Replica>,
         peer: NodeId,

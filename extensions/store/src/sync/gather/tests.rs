@@ -4,7 +4,7 @@ use std::time::Duration;
 use chinwag::{Code, Node, NodeId, Status};
 use chinwag_sim::{World, check, millis};
 
-use super::{ANSWERS_SINCE_MAX, Gathered, PATIENCE_LEAST, Patience, Quota, Waits, gather};
+use super::{ANSWERS_SINCE_MAX, Gathered, HedgeDelay, PATIENCE_LEAST, Quota, Waits, gather};
 use crate::model::lock;
 
 const PATIENCE: Duration = Duration::from_millis(10);
@@ -122,7 +122,7 @@ fn stand_ins_are_of_the_same_group() {
 
 #[test]
 fn patience_is_what_99_of_100_answers_take() {
-    let patience = Patience::default();
+    let patience = HedgeDelay::default();
     let timeout = Duration::from_secs(5);
     assert_eq!(patience.wait(timeout), timeout / 50, "nothing is known");
     for _ in 0..ANSWERS_SINCE_MAX {

@@ -50,18 +50,18 @@ fn sums_are_those_of_the_entries() {
             .eq(model.values().filter(|entry| !entry.is_tombstone).map(|entry| &entry.key))
     );
     for depth in 0..=DEPTH_MAX {
-        let mut total = Sum::default();
+        let mut total = RangeSum::default();
         let ranges: BTreeSet<Range> =
             model.keys().map(|key| Range::around(hash_of(key), depth)).collect();
         for range in ranges {
-            let Sum { sum, count } = index.sum(range);
+            let RangeSum { sum, count } = index.sum(range);
             let listed = index.list(range);
             assert_eq!(listed.len() as u64, count);
             let by_hand = listed
                 .iter()
                 .fold(0, |sum: u64, entry| sum.wrapping_add(sum_of(entry.hash, entry.version)));
             assert_eq!(by_hand, sum);
-            total = Sum { sum: total.sum.wrapping_add(sum), count: total.count + count };
+            total = RangeSum { sum: total.sum.wrapping_add(sum), count: total.count + count };
         }
         assert_eq!(total, index.sum(Range::ALL), "depth {depth}");
     }
@@ -78,7 +78,7 @@ fn an_index_that_is_purged_is_as_new() {
         assert!(index.purge(&Key::from(key), entry(key, key + 1, true).version));
     }
     assert!(index.is_empty() && index.documents.is_empty() && index.tombstones.is_empty());
-    assert_eq!(index.contents(Range::ALL), Contents::Listed(Vec::new()));
+    assert_eq!(index.contents(Range::ALL), RangeContents::Listed(Vec::new()));
 }
 
 #[test]
@@ -89,11 +89,11 @@ fn a_walk_down_lists_every_entry_once() {
     let mut listed = Vec::new();
     while let Some(range) = stack.pop() {
         match index.contents(range) {
-            Contents::Listed(list) => {
+            RangeContents::Listed(list) => {
                 assert!(list.len() <= LISTED_MAX);
                 listed.extend(list);
             }
-            Contents::Children(sums) => {
+            RangeContents::Children(sums) => {
                 for (child, sum) in range.children().zip(sums) {
                     assert_eq!(sum == 0, index.sum(child).count == 0, "only nothing sums up to 0");
                     stack.extend((sum != 0).then_some(child));

@@ -7,7 +7,7 @@
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
-use super::Sum;
+use super::RangeSum;
 use crate::model::document::Entry;
 use crate::model::key::Key;
 use crate::model::range::{CHILDREN, DEPTH_MAX, Range, sum_of};
@@ -21,7 +21,7 @@ const LEAF_STEP: usize = 4;
 /// The entries of one hash range, and their sum.
 #[derive(Debug, Default)]
 pub(super) struct Tree {
-    sum: Sum,
+    sum: RangeSum,
     below: Below,
 }
 
@@ -93,7 +93,7 @@ impl Tree {
     }
 
     /// Returns the sum of `range`. Call it on the root.
-    pub(super) fn sum(&self, range: Range) -> Sum {
+    pub(super) fn sum(&self, range: Range) -> RangeSum {
         let mut tree = self;
         for depth in 0..range.depth {
             match &tree.below {
@@ -106,8 +106,8 @@ impl Tree {
     }
 
     /// Computes the sum of `range` from its entries.
-    fn add_up(&self, range: Range) -> Sum {
-        let mut sum = Sum::default();
+    fn add_up(&self, range: Range) -> RangeSum {
+        let mut sum = RangeSum::default();
         for (hash, entry) in self.between(range.start, range.end()) {
             sum.add(sum_of(*hash, entry.version));
         }

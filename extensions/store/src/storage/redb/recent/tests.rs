@@ -16,7 +16,7 @@ pub(super) fn count_step() {
 }
 
 /// Adds a tombstone for each of `keys`.
-fn delete(recent: &mut Recent, keyspace: &str, keys: Range<u64>) {
+fn delete(recent: &mut RecentWrites, keyspace: &str, keys: Range<u64>) {
     let version = Version { stamp: Timestamp::from_raw(1), node: NodeId::new(1) };
     let tombstone = Document { version, value: None };
     let mut body = Vec::new();
@@ -42,7 +42,7 @@ fn rows(database: &Database) -> usize {
 fn a_part_of_a_checkpoint_does_not_visit_the_earlier_parts() {
     let folder = tempfile::tempdir().expect("a folder");
     let database = open(folder.path());
-    let mut recent = Recent::default();
+    let mut recent = RecentWrites::default();
     for (keyspace, keys) in [("a", 900..1_924), ("b", 500..503), ("c", 0..2_000), ("d", 0..9)] {
         delete(&mut recent, keyspace, keys);
     }
