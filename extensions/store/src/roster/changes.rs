@@ -1,10 +1,27 @@
-//! Decides which roster change a replica proposes next, and which votes are enough to agree on it
-//! (PROTOCOL.md §6.8.3 to §6.8.7).
+//! Decides which roster change a replica proposes next, which votes are enough to agree on it, and
+//! when an added replica may vote (PROTOCOL.md §6.8.3 to §6.8.7).
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! A, B and C are the voters. B and C store `k` at `Quorum`, while A lags. C is removed, and then
+//! B. If agreement were all that a change needed, the only voter would now lack `k`. Additions have
+//! the same flaw: two empty replicas that voted beside A would be a majority without any document.
 //!
+//! The invariant is that each majority of a roster has the `Quorum` writes of all earlier rosters.
+//! It holds while fewer than half of the voters are *gone*, that is, forgotten by an operator or
+//! running with another storage. These rules keep it:
+//!
+//! - A change adds or removes one voter, and needs a Paxos ballot among the present voters. A
+//!   majority decides, or else all voters that are not gone.
+//! - A voter accepts a change only after it has *compared* itself with such a set of voters: it has
+//!   completed a round of anti-entropy with each.
+//! - A *joining* replica copies the documents, proposes its own addition, and compares again before
+//!   it votes. It first has dead voters removed, because its addition raises the quorum.
+//!
+//! If no voter is left to run a ballot, the live replicas *found* a roster without one. A new store
+//! needs all of `replicas_at_least`, because any missing replica may have the data.
 //! [`founding`](super::founding) says which replicas may begin a new store. The others wait for the
 //! existing one.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,13 +52,14 @@ impl ReplicaSet<'_> {
     fn are_enough(&self, ids: &BTreeSet<NodeId>, is_excused: impl Fn(NodeId) -> bool) -> bool {
         let roster = self.roster();
         let count = roster.ids().filter(|id| ids.contains(id)).count();
+        // Any two majorities overlap, so absent voters cannot decide otherwise.
         if is_majority(count, roster.size()) {
             return true;
         }
 
-        // All voters that can ever answer may stand for a majority, if there is at least one. Gone
-        // voters cannot answer. One legacy leaver may be missing too, as it could in its legacy
-        // store.
+        // Without a majority, all voters that can ever answer are enough, if there is at least one.
+        // Gone voters cannot answer. One voter that has left a legacy store may be missing too,
+        // because it could not remove itself (§6.9.3).
         let legacy_leaver = self.legacy_leaver();
         let mut has_any = false;
         for id in roster.ids() {
@@ -65,9 +83,9 @@ impl ReplicaSet<'_> {
         self.can_decide(&self.voting())
     }
 
-    /// Returns whether the local voter, having synchronized with the peers `compared`, has caught
-    /// up enough to accept a proposed roster. Absent voters in `gone` are excused, because only the
-    /// proposer may know that they are forgotten.
+    /// Returns whether the local voter, having compared itself with the peers `compared`, has
+    /// caught up enough to accept a proposed roster. Absent voters in `gone` are excused, because
+    /// the proposer may be the only replica to know that they are forgotten.
     pub(crate) fn may_accept(&self, compared: &BTreeSet<NodeId>, gone: &BTreeSet<NodeId>) -> bool {
         self.are_enough(&self.with_me(compared), |id| gone.contains(&id) && !self.is_live(id))
     }
@@ -78,32 +96,31 @@ impl ReplicaSet<'_> {
         self.roster().ids().filter(|id| self.is_gone(*id)).collect()
     }
 
-    /// Returns whether the local replica votes and forms a majority with the peers `compared`, with
-    /// which it has synchronized. It then has every earlier `Quorum` write. That makes it ready
-    /// (PROTOCOL.md §6.3.10).
+    /// Returns whether the local replica votes and forms a majority with the peers `compared`. It
+    /// then has every earlier `Quorum` write, which makes it ready (PROTOCOL.md §6.3.10).
     pub(crate) fn has_caught_up(&self, compared: &BTreeSet<NodeId>) -> bool {
         let total = self.roster().size().max(self.config.counted_min());
         self.state.is_voting() && is_majority(self.with_me(compared).len(), total)
     }
 
-    /// Returns whether a joining replica, after dropping its outdated documents, has synchronized
-    /// with enough peers (`compared`) to start voting.
-    ///
-    /// It needs the `LocalQuorum` writes of its data centre: from all live voters there, or from
-    /// more than half of the other voters there. Half is too few, because a holder of a write may
-    /// have been emptied and removed.
+    /// Returns whether a joining replica has compared itself with enough peers (`compared`) to
+    /// start voting. It needs the `LocalQuorum` writes of its data centre.
     pub(crate) fn may_vote(&self, compared: &BTreeSet<NodeId>) -> bool {
+        // No live voter is left that could have further such writes.
         if self.sources().all(|id| compared.contains(&id)) {
             return true;
         }
 
+        // More than half of the other local voters include a holder of each write. Half is too few,
+        // because a holder may have been emptied and removed.
         let local_count = self.other_local_voters().count();
         let compared_count = self.other_local_voters().filter(|id| compared.contains(id)).count();
         is_majority(compared_count, local_count) && !self.needs_all()
     }
 
-    /// Returns whether only `sick` voters keep a replica in the roster waiting. It raises the
-    /// quorum meanwhile, so it votes without them if [`Self::is_vetted`] holds too.
+    /// Returns whether a joining replica in the roster waits only for `sick` voters, with which all
+    /// exchanges fail. While it waits, it raises the quorum without helping to reach it. So it
+    /// votes without them if [`Self::is_vetted`] holds too.
     pub(crate) fn may_vote_beside(
         &self,
         compared: &BTreeSet<NodeId>,
@@ -130,10 +147,10 @@ impl ReplicaSet<'_> {
         self.merging().contains(&self.state.me)
     }
 
-    /// Returns whether so many voters hold the local replica's record that it reaches every later
-    /// roster (PROTOCOL.md §6.10.2). Absent voters that are no participants are not needed. A
-    /// joining replica votes only once this holds, so that no purge overlooks the writes that it
-    /// acknowledges.
+    /// Returns whether so many voters list the local replica as a purge participant that its record
+    /// reaches every later roster (PROTOCOL.md §6.10.2). Absent voters that are no participants are
+    /// not needed. A joining replica votes only once this holds, so that no purge overlooks the
+    /// writes that it acknowledges.
     pub(crate) fn is_record_spread(&self) -> bool {
         // The replica has voted before, and its record had spread by then.
         if self.state.own_record().has_voted() {
@@ -163,9 +180,9 @@ impl ReplicaSet<'_> {
         id != proposer && self.is_live(id) && !self.is_gone(id)
     }
 
-    /// Returns the next roster with `change` applied. If more than half of the voters are gone, the
-    /// roster gets the new random lineage `drawn`, because those voters could still form a majority
-    /// of their own.
+    /// Returns the next roster with `change` applied. If more than half of the voters are gone,
+    /// they could still return and form a majority of their own. The roster then gets the new
+    /// random lineage `drawn`, so that the two chains of rosters can be told apart and merged.
     pub(crate) fn proposal(&self, change: RosterChange, drawn: Lineage) -> Roster {
         let roster = self.roster();
         let are_most_gone = is_majority(self.gone().len(), roster.size());
@@ -174,18 +191,20 @@ impl ReplicaSet<'_> {
     }
 
     /// Returns the roster change that the local replica should propose now, if any. `has_copied`
-    /// says whether it has synchronized with a voter under the current roster.
+    /// says whether it has compared itself with a voter under the current roster.
     pub(crate) fn change(
         &self,
         intent: Intent,
         wall: WallTime,
         has_copied: bool,
     ) -> Option<RosterChange> {
+        // No ballot could succeed.
         if !self.may_change() {
             return None;
         }
 
-        // A departing replica removes others first if need be, and then itself.
+        // A departing replica first removes absent voters, if the rest would otherwise lack a
+        // majority.
         if let Some(id) = self.to_remove_first(intent, wall) {
             return Some(RosterChange::Remove(id));
         }
@@ -197,9 +216,11 @@ impl ReplicaSet<'_> {
         match intent {
             // Removals come first, because an addition beside an absent voter raises the quorum.
             Intent::Stay if is_voting => self.due_removal(wall).or_else(|| self.due_move()),
+            // The copy comes first, because the replica raises the quorum from its addition on.
             Intent::Stay if has_copied && !self.state.is_in_roster() => self.step_towards_roster(),
             // A retiring voter that cannot go yet may be held back by an absent one.
             Intent::Retire if is_voting => self.due_removal(wall),
+            // Any other replica is still catching up, or cannot depart yet.
             _ => None,
         }
     }
@@ -222,6 +243,7 @@ impl ReplicaSet<'_> {
     /// itself, unless the roster is full.
     fn step_towards_roster(&self) -> Option<RosterChange> {
         let roster = self.roster();
+        // A gone voter only raises the quorum. It may be this node's own earlier storage.
         if let Some(id) = roster.ids().find(|id| self.is_gone(*id)) {
             return Some(RosterChange::Remove(id));
         }
@@ -239,7 +261,8 @@ impl ReplicaSet<'_> {
 
     /// Returns whether the local joining replica takes the place of the voter `id`.
     fn replaces(&self, id: NodeId) -> bool {
-        // A data centre's last voter stays, so that the data centre counts all the time.
+        // A live voter needs no successor. A data centre's last voter stays until its successor is
+        // added, so that `EachQuorum` counts that data centre all the time.
         if self.is_live(id) || self.is_last_of_dc(id) {
             return false;
         }
@@ -253,8 +276,9 @@ impl ReplicaSet<'_> {
         Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
     }
 
-    /// Returns the other live replicas in `roster` that have begun no session. Founders vote at
-    /// once, so these must become participants before `roster` is founded (PROTOCOL.md §6.10.1).
+    /// Returns the other live replicas in `roster` that have begun no write session, and so are no
+    /// purge participants yet. Founders vote at once, so these must become participants before
+    /// `roster` is founded (PROTOCOL.md §6.10.1).
     pub(crate) fn new_peers_in(&self, roster: &Roster) -> Vec<NodeId> {
         let mut new_peers = Vec::new();
         for peer in &self.peers {
@@ -277,6 +301,7 @@ impl ReplicaSet<'_> {
         if !self.is_founder() || !self.have_all_reported() {
             return None;
         }
+        // A store without a roster is a legacy one, and its absent replicas must still count.
         if !self.roster().exists() && self.knows_of_store() {
             return self.upgrade();
         }
@@ -295,8 +320,9 @@ impl ReplicaSet<'_> {
         Some(Roster::new(number, drawn, voters))
     }
 
-    /// Returns the number of live replicas that founding needs. A new store needs the whole
-    /// configured minimum, because any missing replica may be the one that has the data.
+    /// Returns the number of live replicas that founding needs. A new store needs all of
+    /// `replicas_at_least`, because any missing replica may be the one that has the data. A
+    /// majority of that number may go on with an existing store.
     pub(super) fn founders_min(&self) -> usize {
         let count = self.config.counted_min();
         if self.has_forgotten_voter() || self.continues_store() { count / 2 + 1 } else { count }
@@ -325,8 +351,8 @@ impl ReplicaSet<'_> {
     /// Usually only one replica is, because each founder begins a chain of its own. If several do,
     /// their stores merge (PROTOCOL.md §6.8.7).
     fn is_founder(&self) -> bool {
-        // The replica with the lowest id may not have been told of the forgotten voter, and still
-        // wait for it. So neither the ids nor `may_found` matter.
+        // An operator has forgotten a voter on this replica. The replica with the lowest id may not
+        // know that, and may still wait for the voter. So neither the ids nor `may_found` matter.
         if self.has_forgotten_voter() {
             return true;
         }
@@ -334,11 +360,12 @@ impl ReplicaSet<'_> {
         // Otherwise the lowest id founds, among the replicas that are able and allowed to.
         let mut lower_peers = self.peers.iter().filter(|peer| peer.id < self.state.me);
         if self.continues_store() {
-            // `may_found` does not keep the holders of a store's documents from going on with it. A
-            // lower peer needs no documents for that: it learns of the store from the reports of
-            // the others.
+            // `may_found` restricts only new stores, so the lowest id acts whatever its permission.
+            // It needs no documents for that, because it learns of the store from the others'
+            // reports.
             lower_peers.next().is_none()
         } else {
+            // A lower peer that may not found a store would keep this replica waiting for ever.
             self.may_found() && !lower_peers.any(|peer| self.may_peer_found(peer))
         }
     }

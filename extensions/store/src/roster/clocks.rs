@@ -1,9 +1,14 @@
 //! [`Clocks`]: the other replicas' wall clock readings, for detecting a wrong local clock
 //! (PROTOCOL.md §6.2.5).
 //!
+//! A's clock jumps a year ahead, and A writes `k`. B and C refuse a stamp so far ahead, so the
+//! write does not spread. On A, it wins over every write of `k` that B and C make in that year. So
+//! a replica refuses its users' writes while its peers contradict its clock.
+//!
 //! A *reading* is the wall time that a peer has sent. It is advanced by the local monotonic clock
-//! since its arrival. One peer's clock may be wrong itself, so only a majority can *contradict* the
-//! local one.
+//! since its arrival, so a jump of the local wall clock does not move it. A peer's clock may be
+//! wrong itself. So the readings *contradict* the local clock only if more than half of them are
+//! over `CLOCK_APART_MAX` away from it.
 
 use std::collections::BTreeMap;
 

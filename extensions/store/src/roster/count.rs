@@ -1,9 +1,20 @@
 //! [`Group`]: how many answers a consistency level needs, and from which replicas (PROTOCOL.md
 //! §6.3.8).
 //!
-//! A quorum is a majority of all voters, live or not. Otherwise both sides of a partition could
-//! have one. The *configured minimum*, `replicas_at_least`, counts instead if the roster is
-//! smaller.
+//! A, B and C are the voters, and C is cut off. If only live voters counted, C would take itself
+//! for a majority of one. It would write `k` at `Quorum`, and a `Quorum` read on A would miss `k`.
+//!
+//! The invariant is that any two `Quorum`s of one roster share a voter, and so do any two
+//! `LocalQuorum`s of one data centre. So a quorum is a majority of all voters, live or not, and
+//! liveness decides only which of them are asked. The answer of a *joining* replica, which is still
+//! catching up, counts for no quorum, not even on that replica itself.
+//!
+//! The *configured minimum*, `replicas_at_least`, counts instead if the roster is smaller. The
+//! replicas that the roster lacks for that number are *unlisted*, and count like absent voters of
+//! the local data centre.
+//!
+//! A level becomes a list of groups, such as one for each data centre. An operation succeeds once
+//! every group has given the answers that it needs.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -72,12 +83,15 @@ impl ReplicaSet<'_> {
             Consistency::One => vec![self.any_peers(1)],
             Consistency::Two => vec![self.any_peers(2)],
             Consistency::Three => vec![self.any_peers(3)],
+            // The remaining levels count voters, and there are none yet.
             _ if !self.roster().exists() => vec![self.group_without_roster(level)],
             Consistency::All => vec![self.all_replicas()],
             Consistency::Quorum => vec![self.overall_majority()],
+            // A single local voter would be a majority by itself, with only one copy.
             Consistency::LocalQuorum if self.has_lone_local_voter() => self.lone_voter_and_others(),
             Consistency::LocalQuorum => vec![self.local_majority()],
-            // A stranded data centre still counts, and has no voter that could answer.
+            // A stranded data centre has lost its last voter, but was not given up. It still
+            // counts, and has no voter that could answer.
             Consistency::EachQuorum if self.has_stranded_dc() => vec![Group::unreachable(1)],
             Consistency::EachQuorum => self.majority_of_each_dc(),
         }
@@ -87,12 +101,14 @@ impl ReplicaSet<'_> {
     /// `level` (PROTOCOL.md §6.3.14). They are voters, if there are any.
     pub(crate) fn remote_copies(&self, level: Consistency) -> Vec<NodeId> {
         use Consistency::{One, Quorum, Three, Two};
+        // The other levels either ask for no remote copy, or name their data centres themselves.
         if !matches!(level, One | Two | Three | Quorum) {
             return Vec::new();
         }
 
         let remote = || self.peers.iter().filter(|peer| peer.data_center != self.data_center);
         let voters = Vec::from_iter(remote().filter(|peer| self.votes(peer)).map(|peer| peer.id));
+        // At `One` to `Three`, a copy on a joining replica counts too.
         if voters.is_empty() && level != Quorum {
             return remote().map(|peer| peer.id).collect();
         }
@@ -126,8 +142,9 @@ impl ReplicaSet<'_> {
         self.any_peers((self.peers.len() + absent).max(configured_peers))
     }
 
-    /// Returns the group of the replicas `merging` that a read at a quorum `level` asks besides the
-    /// voters (PROTOCOL.md §6.10.5). Any of them may have the latest write, so all must answer.
+    /// Returns the group that a read at a quorum `level` asks besides the voters: the replicas
+    /// `merging`, which come from a store that has lost a merge and do not vote yet (PROTOCOL.md
+    /// §6.10.5). Any of them may have the latest write, so all must answer.
     pub(crate) fn merge_group(&self, level: Consistency, merging: &BTreeSet<NodeId>) -> Group {
         let stays_local = level == Consistency::LocalQuorum && !self.has_lone_local_voter();
         let peers = merging.iter().filter_map(|id| self.peer(*id));
@@ -155,14 +172,15 @@ impl ReplicaSet<'_> {
         voters + self.unlisted_replicas()
     }
 
-    /// Returns whether one of several voters is alone in the local data centre. Its name may be
-    /// misspelt, so that voter is no `LocalQuorum` by itself.
+    /// Returns whether one of several voters is alone in the local data centre. The data centre's
+    /// name may merely be misspelt on that voter, so it is no `LocalQuorum` by itself.
     fn has_lone_local_voter(&self) -> bool {
         self.local_size() == 1 && self.roster().size() > 1
     }
 
     /// Returns the groups for a majority of all voters that includes the lone local one. That voter
-    /// may be alone with the writes from a time when its data centre had more.
+    /// is required because it may hold the only copies of `LocalQuorum` writes from a time when its
+    /// data centre had more voters.
     fn lone_voter_and_others(&self) -> Vec<Group> {
         let local = self.local_majority();
 
@@ -241,7 +259,7 @@ impl ReplicaSet<'_> {
         if !do_all_vote && is_majority(live, size) {
             return true;
         }
-        // The live voters are no majority, but are allowed to remove the others.
+        // The live voters are no majority, but may remove the others, which are gone.
         if !is_majority(self.voting().len(), size) && self.may_change() {
             return true;
         }
@@ -251,8 +269,8 @@ impl ReplicaSet<'_> {
             || self.peers.iter().any(|peer| self.has_moved(peer.id, peer.data_center))
     }
 
-    /// Returns whether the replica has just taken the roster of another store, and gossip may yet
-    /// show its voters as live.
+    /// Returns whether the replica has just lost a merge and adopted the roster of the other store,
+    /// so that gossip may yet show the voters of that store as live.
     pub(crate) fn expects_voters(&self, wall: WallTime) -> bool {
         let has_lost_merge = self.state.agreement.keeps_all && !self.state.is_in_roster();
         if !has_lost_merge {

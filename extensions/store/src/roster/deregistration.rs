@@ -1,8 +1,25 @@
-//! Decides when a participant stops holding back purges, and what depends on it until then
-//! (PROTOCOL.md §6.10).
+//! Decides when a *participant*, a replica for which purges wait, is *deregistered*, so that they
+//! wait no longer. It also decides what depends on a participant until then (PROTOCOL.md §6.10).
 //!
-//! A data centre is *stranded* if it has no voter, but an intact participant has last voted there.
-//! That participant *stands for* it, and `EachQuorum` fails rather than going on without it.
+//! C dies for good. If it stayed a participant, no later tombstone would ever be purged. But time
+//! alone is a poor reason to give a replica up. D and E form a data centre, store `k` at
+//! `LocalQuorum`, and are cut off for eight days. If the others deregistered them and purged, D and
+//! E would drop `k` on their return, because it would look like a deleted key.
+//!
+//! The invariant is that a purge needs a confirmation from every participant: at the time, or in
+//! advance by a *receipt*. An operator can forget a participant. Without that, this module
+//! deregisters one in three cases:
+//!
+//! - Its node id runs with another storage, so its documents are lost already.
+//! - It is outside the roster, has handed over its documents, and does not stand for a data centre.
+//! - It *expires*: it is outside the roster, and has been absent for `forget_after`. Unless the
+//!   user has set that time, it must also have handed over, or its data centre, if known, must have
+//!   a live voter.
+//!
+//! A participant is *intact* if it was not deregistered since its *promotion*, when it last began
+//! to vote. A data centre is *stranded* if it has no voter, but an intact participant has last
+//! voted there. That participant *stands for* it, and `EachQuorum` fails rather than going on
+//! without it.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -44,18 +61,22 @@ impl ReplicaSet<'_> {
             return true;
         }
 
-        // Each killed pod would otherwise stop purges for ever, so this may lose writes.
+        // Expiry can lose writes that only this replica holds. Without it, each replica that dies
+        // for good would stop purges for ever.
         self.may_expire(record) && self.is_away_for(replica.id, self.config.absence_max(), wall)
     }
 
     /// Returns whether time may deregister the participant with `record`. By default it does not
     /// give up the writes of a whole data centre, which may merely be cut off.
     fn may_expire(&self, record: SessionRecord) -> bool {
+        // The user has chosen to let time decide, or the voters have all its writes.
         if self.config.forget_after.is_some() || record.has_handed_over() {
             return true;
         }
 
-        // The data centre is unknown if the participant has never voted in a roster.
+        // A live voter in its data centre shows that the data centre is not cut off. The data
+        // centre is unknown if the participant has never voted in a roster, and time alone then
+        // decides.
         let dc = record.promotion.dc;
         let voters = self.roster().voters();
         dc == DataCenterId::UNKNOWN || self.voting().iter().any(|id| voters[id].dc() == dc)
@@ -70,9 +91,11 @@ impl ReplicaSet<'_> {
         lost.map(|(participant, _)| participant.id).filter(|id| !self.is_live(*id)).collect()
     }
 
-    /// Starts the time of absence for the participants outside the roster that are not live and may
-    /// expire. Drops it for the deregistered ones, and if it runs out while the participant may not
-    /// expire. So when one replica of a long-lost data centre returns, the rest have time to
+    /// Starts the expiry timer of each absent participant that is outside the roster and may
+    /// expire. Drops the timers of deregistered participants.
+    ///
+    /// A timer is also dropped if it runs out while its participant may not expire. So when one
+    /// replica of a long-lost data centre returns, the others there get a whole `forget_after` to
     /// follow.
     fn review_expiry_timers(&self, state: &mut SavedState, wall: WallTime) {
         let mut timed = BTreeSet::new();
@@ -93,14 +116,15 @@ impl ReplicaSet<'_> {
 
     /// Begins a new session if the local replica was given up, and otherwise records its promotion.
     fn review_own_record(&self, state: &mut SavedState, wall: WallTime) {
-        // The replica was deregistered without a hand-over, but it runs and may take further
-        // writes.
+        // A replica that was deregistered without a hand-over still runs, and may take further
+        // writes. A new session makes purges wait for it again.
         let own = state.own_record();
         let was_given_up = !state.is_new() && !own.is_open() && !own.has_handed_over();
 
         if was_given_up {
             state.begin_session(Timestamp::at(wall));
         } else if self.is_current() && state.is_voting() && self.lacks_promotion() {
+            // A majority confirms the roster, so the replica is still a voter and misses no purge.
             state.note_promotion();
         }
     }
@@ -112,7 +136,9 @@ impl ReplicaSet<'_> {
         is_majority(peers + own, self.roster().size())
     }
 
-    /// Returns whether the local voter was upgraded, deregistered or moved since it began to vote.
+    /// Returns whether the local voter must record a new promotion. It must if its record is not
+    /// intact, as after an upgrade or a deregistration, or if its lineage or data centre has
+    /// changed.
     fn lacks_promotion(&self) -> bool {
         let own = self.state.own_record();
         let due = self.state.promotion(self.state.me, own.session);
@@ -143,8 +169,9 @@ impl ReplicaSet<'_> {
         self.counted_absentees().into_iter().chain(self.pending_hand_overs()).collect()
     }
 
-    /// Returns the absent replicas that `Quorum` or `EachQuorum` counts, except the removed ones
-    /// among [`Self::pending_hand_overs`].
+    /// Returns the absent replicas that `Quorum` or `EachQuorum` counts. It leaves out the
+    /// participants outside the roster that have not handed over, because
+    /// [`Self::pending_hand_overs`] has those.
     pub(crate) fn counted_absentees(&self) -> BTreeSet<NodeId> {
         let mut absentees = BTreeSet::from_iter(self.missing());
 
@@ -191,9 +218,9 @@ impl ReplicaSet<'_> {
     /// Otherwise the voters could delete the key and purge the tombstone without this replica, and
     /// the write would later bring the key back.
     pub(crate) fn is_announced(&self) -> bool {
-        // The record had spread before the replica began to vote. One that was deregistered since
-        // passes too, although purges may not wait for it. Its write can then outlive a purged
-        // delete, which is a known limit (§6.10.4).
+        // The voters had the record before the replica began to vote. A replica that was
+        // deregistered since passes too, although purges may not wait for it. Its write can then
+        // outlive a purged delete, which is a known limit (§6.10.4).
         if !self.state.join.is_joining || self.state.own_record().has_voted() {
             return true;
         }
@@ -225,9 +252,10 @@ impl ReplicaSet<'_> {
 
     /// Returns the live replicas of a store that has lost a merge, if they do not vote yet and the
     /// local replica may be of that store too (PROTOCOL.md §6.10.5). They may hold writes that no
-    /// voter has, so reads at a level that counts ask them too.
+    /// voter has, so reads at a quorum level ask them too.
     pub(crate) fn merging(&self) -> BTreeSet<NodeId> {
-        // A voter that has not changed its lineage is not of the losing store.
+        // A voter that has not changed its lineage is not of the losing store, so its reads need
+        // not see that store's writes yet.
         if !self.state.join.is_joining && !self.state.agreement.keeps_all {
             return BTreeSet::new();
         }
@@ -243,7 +271,8 @@ impl ReplicaSet<'_> {
     }
 
     /// Returns whether the participant `id` of another store is live, and does not vote in this
-    /// one. The local replica always passes: once it votes, its promotion has the present lineage.
+    /// store. For the local replica the answer is always yes, because once it votes, its promotion
+    /// has the present lineage, and it is no longer of another store.
     fn is_yet_to_vote(&self, id: NodeId) -> bool {
         match self.peer(id) {
             Some(peer) => !self.votes(peer),
@@ -259,8 +288,8 @@ impl SavedState {
         dc == DataCenterId::UNKNOWN || self.roster().voters().values().any(|voter| voter.dc() == dc)
     }
 
-    /// Returns whether the participant has voted in a data centre that has no voter now. That one
-    /// is stopped, but was not given up.
+    /// Returns whether the participant with `record` is intact, and has last voted in a data centre
+    /// that has no voter now. That data centre has stopped, but was not given up.
     pub(super) fn stands_for_dc(&self, record: SessionRecord) -> bool {
         record.is_intact() && !self.has_voter_in(record.promotion.dc)
     }

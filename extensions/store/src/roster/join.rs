@@ -1,9 +1,14 @@
-//! [`JoinMark`]: whether a replica is joining, and how far it has copied (PROTOCOL.md §6.4.6).
+//! [`JoinMark`]: whether a replica is *joining*, that is, still catching up before it may vote, and
+//! how far it has copied (PROTOCOL.md §6.4.6).
 //!
-//! A joining replica first copies each keyspace from a voter, in key order. It saves the last
-//! copied key in a mark, so that the copy goes on from there after a restart.
+//! D is added to the roster, and restarts before it has caught up. The roster lists D, so without
+//! this mark (a metadata record of the storage), D would vote at once. The mark says "joining" from
+//! a new storage's first start until the replica may vote, and again whenever it loses its vote.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! A joining replica first copies each keyspace from a voter, in key order. The mark also has the
+//! last copied key, so that the copy goes on from there after a restart.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,25 @@
-//! [`Ledger`]: a replica's saved record of the other replicas, and of past purges (PROTOCOL.md
+//! [`Ledger`]: a replica's saved record of past purges, and of the other replicas (PROTOCOL.md
 //! §6.1.4).
 //!
-//! - The ledger has the [`MissedPurges`] of each node that it lists, of all other nodes (`rest`),
-//!   and of the local replica (`own`).
-//! - A node has *left* if it has stopped on purpose. It is *lost* if the voters no longer wait for
-//!   it, for example because it was replaced.
-//! - A node with both flags, left and lost, is *removed*: taken out of the roster, or forgotten by
-//!   an operator.
+//! A, B and C hold `k`. C stops and is forgotten, so A and B can delete `k` and purge its
+//! tombstone. Then A restarts, and C returns after all. No document on A shows that `k` was ever
+//! deleted, so without a record of the purge, A would take `k` from C.
+//!
+//! The invariant is that the saved *GC watermark* is at least the stamp of every tombstone that the
+//! replica has purged, because the replica raises it when it confirms the purge. It only rises,
+//! except in a repair after a wrong clock. A can therefore refuse C's documents up to that stamp.
+//!
+//! The ledger also has a *generation* and a *horizon* for each other node, in its [`MissedPurges`].
+//! The generation is a counter that rises with the purges. A voter that shows a lower one than its
+//! peers have saved has missed a purge, and its documents up to the horizon may be deleted keys.
+//! `rest` stands for all nodes that the ledger does not list, and `own` is the peers' record of the
+//! local replica.
+//!
+//! Two flags say why a node is absent:
+//!
+//! - A node has *left* if it has stopped on purpose.
+//! - It is *lost* if the voters no longer wait for it, for example because it was replaced.
+//! - A node with both flags is *removed*: taken out of the roster, or forgotten by an operator.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -27,8 +40,9 @@ pub(crate) struct Ledger {
     pub(crate) rest: MissedPurges,
     /// The purges that this replica has missed, as other replicas report them.
     pub(crate) own: MissedPurges,
-    /// The generation of `own` up to which this replica has cleaned up after its missed purges.
-    /// Each purge that it confirms raises it too (PROTOCOL.md §6.5.9).
+    /// The generation that this replica's storage reflects. It rises with each purge that the
+    /// replica confirms (PROTOCOL.md §6.5.9), and to that of `own` once the replica has cleaned up
+    /// after the purges that it has missed.
     pub(crate) generation: u64,
     /// The GC watermark: the stamp up to which tombstones may have been purged. New local writes
     /// get later timestamps.
@@ -75,12 +89,15 @@ impl LedgerEntry {
     }
 }
 
-/// The record of the purges that happened without a node (PROTOCOL.md §6.9.5).
+/// The record by which a node is found to have missed a purge: because a store has purged without
+/// it (PROTOCOL.md §6.9.5), or because it was restored from an old copy (§6.5.9).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MissedPurges {
-    /// A counter that rises with each known purge that the node has missed.
+    /// The generation that the node must show. It follows the one that the node reports as a voter,
+    /// and rises with each purge that happens while the node is outside the roster.
     pub(crate) generation: u64,
-    /// The greatest timestamp of a tombstone that was purged without the node.
+    /// The timestamp up to which the documents of the node may be deleted keys, if it shows a lower
+    /// generation.
     pub(crate) horizon: Timestamp,
 }
 
@@ -96,9 +113,10 @@ impl MissedPurges {
 const LEFT: u8 = 1;
 /// The stored flag for a node that was away for too long, is replaced or, with `LEFT`, is removed.
 const LOST: u8 = 2;
-/// The stored flag, set with [`LEFT`], for a node that has left but is not yet removed. A release
-/// without removals drops this flag, and never counts a node that has left towards a quorum. So
-/// `LEFT` alone is read as removed: counting such nodes again could make a quorum impossible.
+/// The stored flag, set with [`LEFT`], for a node that has left but is not yet removed. An earlier
+/// release that knows no removals drops this flag, and never counts a node that has left towards a
+/// quorum. So `LEFT` alone is read as removed, because counting such nodes again could make a
+/// quorum impossible.
 const WAITING: u8 = 4;
 
 /// The stored layout of a ledger.
@@ -231,7 +249,9 @@ fn removed_among(left: &BTreeSet<NodeId>, header: &[u8]) -> BTreeSet<NodeId> {
 /// The name of the storage record (mark) that holds the ledger.
 pub(crate) const MARK: &str = "roster";
 
-/// The lowest watermark above 0. It says that a purge may follow, not that one has happened.
+/// The lowest watermark above 0. A receipt raises the watermark to it, because a joining replica
+/// drops no deleted keys while the watermark is 0. It says that a purge may follow, not that one
+/// has happened.
 pub(crate) const WATERMARK_MIN: Timestamp = Timestamp::from_raw(1);
 
 impl Ledger {
@@ -411,8 +431,9 @@ impl Ledger {
         }
 
         let stamp = |raw: u64| Timestamp::from_raw(raw).min(Timestamp::MAX);
-        // Generations count purges. Capping them at half of the range leaves room to increment. The
-        // replica's own generation is never raised beyond a limit, so it needs no cap.
+        // The generations of missed purges are incremented, so the cap at half of the range
+        // prevents an overflow. The replica's own generation is only incremented below a limit, so
+        // it needs no cap.
         let missed = |generation: u64, horizon| MissedPurges {
             generation: generation.min(u64::MAX / 2),
             horizon: stamp(horizon),

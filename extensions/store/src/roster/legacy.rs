@@ -1,6 +1,16 @@
 //! The rules for the files of releases 0.1.1 to 0.1.4 (PROTOCOL.md §6.9). A reader can skip this
 //! module: it matters only where such files are in use.
 //!
+//! A, B and C ran 0.1.2, which saves no roster, and B and C have stored `k` at `Quorum`. All stop,
+//! and A starts first under this release. If A founded a roster of the live replicas, it would be a
+//! quorum by itself, and its reads would miss `k`.
+//!
+//! The invariant is that an upgrade still counts the replicas that the earlier release counted. So
+//! the first roster includes the absent replicas that the *ledgers*, the saved records of the known
+//! replicas, have not given up. It is created only once the live replicas outnumber them, not
+//! counting one that has left. Likewise, the voters of an earlier release become *participants*,
+//! for which purges wait, even if they never run this release.
+//!
 //! - A *legacy store* last ran 0.1.1 or 0.1.2. It has ledgers, but no roster. It has purged
 //!   tombstones without its absent replicas, and has noted the purges that each has missed.
 //! - A *legacy leaver* has left such a store, and so could not remove itself from a roster.
@@ -26,12 +36,14 @@ use super::{Lineage, Roster, Voter};
 use crate::model::limits::ROSTER_MAX;
 
 impl SavedState {
-    /// Gives a storage that has no record of its own the one that its past implies. A joining
-    /// replica may have missed purges, and gets none unless it is in the middle of a merge.
+    /// Gives a storage from a release without participants the participant's record that its past
+    /// implies. A joining replica may have missed purges, so it gets none unless it is in the
+    /// middle of a merge.
     pub(super) fn upgrade_on_open(&mut self) {
         let mut record = SessionRecord::of_session(SESSION_BEFORE);
         let is_merging = self.agreement.keeps_all && self.registry == PurgeRegistry::default();
         if !self.join.is_joining && self.own_record() == SessionRecord::default() {
+            // The replica has finished joining, so it may hold the only copy of a write.
             self.note_own(record);
         } else if self.join.is_joining && is_merging {
             // The replica has voted in the store that lost the merge, so it counts as intact.
@@ -39,7 +51,8 @@ impl SavedState {
             self.note_own(record);
         }
 
-        // A release up to 0.1.9 can have added the replica to the roster without this step.
+        // This step normally precedes the addition to the roster, but a release up to 0.1.9 can
+        // have added the replica without it.
         if self.is_in_roster() {
             self.deregister_legacy_session();
         }
@@ -73,10 +86,10 @@ impl SavedState {
     /// Marks a joining replica's session [`SESSION_BEFORE`] as deregistered, unless the voters had
     /// registered it before its removal (PROTOCOL.md §6.9.6).
     ///
-    /// Purges have not waited for such a replica. But once it is in the roster again, the voters
-    /// take it for one of those that [`Self::register_legacy_voters`] is for, and it would pass for
-    /// intact. So call this before it is added, and after it has merged its list of participants
-    /// with the voters'.
+    /// Purges have not waited for such a replica. But once it is in the roster again,
+    /// [`Self::register_legacy_voters`] would take it for a legacy voter. It would then pass for
+    /// intact, and keep documents whose keys were deleted. So call this before the replica is
+    /// added, and after it has merged its list of participants with the voters' list.
     pub(crate) fn deregister_legacy_session(&mut self) {
         if self.join.is_joining && !self.own_record().has_voted() {
             self.note_own(SessionRecord::of_new_replica());

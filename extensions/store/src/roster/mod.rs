@@ -1,7 +1,16 @@
-//! Decides which replicas are voters, whose answers count for a quorum (PROTOCOL.md §6.8). This
-//! layer has no clock and does no I/O.
+//! Decides which replicas are *voters*, whose answers count for a quorum (PROTOCOL.md §6.8), and
+//! for which replicas a purge of tombstones waits (§6.10). This layer has no clock and does no I/O.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! A, B and C are the voters, and A and B store `k` at `Quorum`. A restarts with an empty disk. If
+//! a vote belonged to the node id, A and C would now form a majority that lacks `k`.
+//!
+//! The invariant is that each majority of the voters includes a holder of every `Quorum` write, as
+//! long as fewer than half of them are forgotten or lose their disks.
+//!
+//! So the *roster*, the list of voters, names each voter by its node id and by a random id of its
+//! storage. An emptied replica has a new storage id, and must copy the documents before it votes
+//! again. Rosters are numbered, and each differs from the previous one in one voter, so that their
+//! majorities overlap. The voters agree on each step by Paxos.
 //!
 //! | type | job |
 //! |---|---|
@@ -9,8 +18,10 @@
 //! | [`participants::Participants`] | the replicas for which purges wait, voters or not |
 //! | [`receipts::Receipts`] | the tombstones that each participant is known to hold |
 //! | [`state::SavedState`] | one replica's saved state, and its Paxos acceptor rules |
-//! | [`summary::ReplicaSummary`] | the sender's phase, storage id and roster id in a message header |
-//! | [`replica_set::ReplicaSet`] | the saved state and live replicas; decides quorums and roster changes |
+//! | [`summary::ReplicaSummary`] | a header with the sender's phase, storage id and roster id |
+//! | [`replica_set::ReplicaSet`] | the saved state and live replicas; decides quorums and changes |
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 pub(crate) mod changes;
 pub(crate) mod clocks;
@@ -193,11 +204,12 @@ impl Roster {
         self.voters.get(&id).is_some_and(|voter| voter.storage == storage)
     }
 
-    /// Returns the next roster: this one with `change` applied, the next number, and `lineage`.
-    /// That is this roster's own lineage, unless most of its voters are gone (PROTOCOL.md §6.8.4).
+    /// Returns the next roster: this one with `change` applied, the next number, and `lineage`. The
+    /// caller passes this roster's own lineage, unless most of its voters are gone (PROTOCOL.md
+    /// §6.8.4).
     ///
-    /// Only one voter changes, so each majority of this roster overlaps each of the next. The
-    /// result is only a proposal, and the caller decides whether `change` is allowed.
+    /// Only one voter changes, so each majority of this roster overlaps each majority of the next.
+    /// The result is only a proposal, and the caller decides whether `change` is allowed.
     pub(crate) fn next(&self, change: RosterChange, lineage: Lineage) -> Self {
         let mut voters = self.voters.clone();
         match change {

@@ -1,13 +1,23 @@
 //! The rules by which replicas recognise an *old copy*: a storage that was restored from before a
 //! purge which its replica had confirmed (PROTOCOL.md §6.5.9).
 //!
-//! An old copy has missed a purge. Each confirmation raises the replica's own generation,
-//! `Ledger::generation`. Its peers save that number in their ledgers, and *accuse* it if it shows a
-//! lower one.
+//! A, B and C hold `k`, and C's volume gets a snapshot. All three delete `k` and purge its
+//! tombstone. Then C is restored from the snapshot. Its storage id is the same, so it passes for a
+//! voter that has missed nothing, and A and B would copy `k` from it.
 //!
-//! The watermark cannot serve instead: a receipt does not raise it, nor does a late tombstone.
+//! The invariant is that a voter's *generation*, `Ledger::generation`, never falls unless its
+//! storage is rolled back. The voter raises it when it confirms a purge or gives receipts for one,
+//! and saves it before it answers. The GC watermark cannot serve instead, because neither a receipt
+//! nor the purge of a late tombstone need raise it.
 //!
-//! The [glossary](crate::glossary) defines the other terms.
+//! The peers save each voter's generation, and *accuse* a voter that shows a lower one. They also
+//! save a *horizon*, the stamp up to which they have had that voter's documents and may have purged
+//! them. Up to there, an accuser refuses the documents that it lacks. A voter that most other live
+//! voters accuse stops voting, drops such documents, and catches up again. It is *cleared* once all
+//! live voters have reported, and most do not accuse it.
+//!
+//! PROTOCOL.md lists the cases in which an old copy goes unnoticed. The [glossary](crate::glossary)
+//! defines the other terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +32,9 @@ use super::summary::{Phase, ReplicaSummary};
 use super::{RosterId, is_majority};
 use crate::model::limits::GENERATION_MAX;
 
-/// The greatest generation that confirmations reach, and that a peer is believed. The other half
-/// stays free for the purges that the peer misses.
+/// The greatest generation that confirmations can reach, and the greatest that is saved from a
+/// peer's report. The upper half of the range stays free for counting the purges that a peer
+/// misses.
 const CONFIRMED_MAX: u64 = GENERATION_MAX / 2;
 
 /// For each voter, the wall time at which the latest complete exchange with it began. The local
@@ -78,9 +89,9 @@ impl SavedState {
         *known = generation.min(CONFIRMED_MAX).max(*known);
     }
 
-    /// Records the generations of the other voters. Under another roster, an id may stand for
-    /// another storage.
+    /// Records the generations with which the other voters have confirmed a purge.
     pub(crate) fn handle_confirmations(&mut self, confirmations: &Confirmations) {
+        // Under another roster, a node id may stand for another storage.
         if confirmations.roster != self.roster().id().digest {
             return;
         }
@@ -92,9 +103,10 @@ impl SavedState {
         }
     }
 
-    /// Raises each voter's horizon, up to which an old copy of it loses the documents that this
-    /// replica lacks. Beyond the watermark none was purged, and beyond the latest exchange one may
-    /// not have arrived yet.
+    /// Raises each voter's horizon. If the voter turns out to be an old copy, it drops its
+    /// documents up to there that this replica lacks. So the horizon stops at the watermark, above
+    /// which nothing was purged. It also stops at the start of the latest exchange with the voter,
+    /// because a later document may never have arrived here.
     pub(crate) fn raise_horizons(&mut self, compared_at: &ComparedAt) {
         for (voter, began) in compared_at {
             let horizon = self.ledger.watermark.min(*began);
@@ -116,8 +128,9 @@ impl SavedState {
         summary.votes_in(self.roster(), id) && self.knows_later_generation(id, generation)
     }
 
-    /// Returns whether the replica `id` has just started, and is an old copy by its `generation`.
-    /// A ready one only seems so, in a message that its next confirmation has overtaken.
+    /// Returns whether the replica `id` has just started, and is an old copy by its `generation`. A
+    /// ready replica is not accused, because its message may merely have been overtaken by its next
+    /// confirmation.
     pub(crate) fn accuses_starting(&self, id: NodeId, phase: Phase, generation: u64) -> bool {
         phase == Phase::Behind && self.knows_later_generation(id, generation)
     }
@@ -128,8 +141,9 @@ impl SavedState {
 }
 
 impl ReplicaSet<'_> {
-    /// Copies into `state` what a voter's `ledger` says of the absent voters, from which a
-    /// joining replica has not heard. Call it once the replica has had that voter's documents.
+    /// Copies the generations and horizons of the absent voters from a voter's `ledger` into
+    /// `state`. A joining replica has not heard from those voters, and could not accuse them
+    /// otherwise. Call it only once the replica has had the documents of the ledger's sender.
     pub(crate) fn inherit_missed(&self, state: &mut SavedState, ledger: &PeerLedger) {
         for id in self.missing() {
             let Some(missed) = ledger.members.get(&id) else { continue };
@@ -137,8 +151,8 @@ impl ReplicaSet<'_> {
         }
     }
 
-    /// Returns the purges that the local replica has missed, as the median of the other live
-    /// voters' reports (PROTOCOL.md §6.9.5).
+    /// Returns the generation and horizon that the other live voters have saved for the local
+    /// replica, as the median of their reports (PROTOCOL.md §6.5.9, §6.9.5).
     pub(crate) fn own_missed_purges(&self) -> MissedPurges {
         let reports = self.voting_peers().map(|peer| self.missed_according_to(peer));
         let mut all_missed = Vec::from_iter(reports.map(Option::unwrap_or_default));
@@ -172,7 +186,8 @@ impl ReplicaSet<'_> {
         }
 
         if !state.ledger.has_latest_generation() && state.is_voting() {
-            // A purge has passed this replica by, so it is not intact.
+            // The replica has missed a purge, so it must not pass for intact, which would let it
+            // keep deleted keys.
             state.deregister_node(self.state.me);
             state.start_joining();
         }
@@ -184,14 +199,15 @@ impl ReplicaSet<'_> {
             && self.own_missed_purges().generation <= self.state.ledger.generation
     }
 
-    /// Returns the greatest generation that the other voters know for the local replica, if all
-    /// have reported and have cleared it. The replica takes that over, because its accusers would
-    /// be the majority whenever the others are away.
+    /// Returns the greatest generation that the other voters have saved for the local replica, if
+    /// all of them have reported and most do not accuse it. The replica adopts that generation,
+    /// because a minority of accusers would become the majority whenever the other voters are away.
     fn overruled_generation(&self) -> Option<u64> {
         let reports = self.voting_peers().filter_map(|peer| self.missed_according_to(peer));
         let generations = Vec::from_iter(reports.map(|missed| missed.generation));
 
-        // In a legacy store, a generation counts missed purges, which the others may hear of later.
+        // In a legacy store, a generation counts missed purges. A minority may then be right,
+        // because the other voters may hear of such a purge only later.
         let is_decided = !self.roster().is_upgraded()
             && generations.len() + 1 == self.roster().size()
             && self.state.is_voting()
@@ -216,12 +232,15 @@ impl ReplicaSet<'_> {
     /// Returns whether the local replica is an old copy that may still lack `Quorum` writes which
     /// it has acknowledged, after its exchanges with the voters `compared`.
     pub(crate) fn lacks_forgotten_writes(&self, compared: &BTreeSet<NodeId>) -> bool {
-        // In a legacy store, a voter that has missed a purge was merely absent.
+        // A replica with the latest generation is no old copy. In a legacy store, a voter that has
+        // missed a purge was merely absent, and has lost no write.
         if self.state.ledger.has_latest_generation() || self.roster().is_upgraded() {
             return false;
         }
 
-        // A joining voter sends its own documents, and those of a deregistered one are given up.
+        // At least half of the other voters hold each such write, so more than half of them are
+        // enough. So are all that are not excused: a joining voter sends its documents by itself,
+        // and those of a gone or deregistered voter are given up.
         let is_excused = |id: NodeId| {
             self.is_about_to_vote(id) || self.is_gone(id) || !self.state.participants().contains(id)
         };

@@ -1,12 +1,22 @@
-//! [`Participants`]: the replicas that may hold documents which no other has (PROTOCOL.md §6.10).
+//! [`Participants`]: the replicas for which purges of tombstones wait, because they may hold
+//! documents which no other has (PROTOCOL.md §6.10).
 //!
-//! The list travels with the roster, but no ballot decides it: a replica enters it before it can
-//! reach a voter, and a leaver finishes its hand-over when it may no longer propose. Instead, every
-//! field of a record only rises, so replicas merge their lists in any order.
+//! C stops with the only copy of `k`, and is removed from the roster. A and B purge a later
+//! tombstone of another key, so their *GC watermark*, the stamp up to which they may have purged,
+//! passes `k`. When C returns, `k` looks like a deleted key, and would be dropped. So C stays a
+//! *participant* after it has lost its vote, and purges wait for it until it is *deregistered*.
 //!
-//! - A replica's *record* has the numbers of its sessions. It is *open* while the latest one is not
-//!   deregistered.
-//! - A *promotion* is the moment at which a joining replica begins to vote.
+//! The list travels with the roster, but no ballot can decide it: a replica enters it before it can
+//! reach a voter, and a leaver finishes its hand-over when it may no longer propose. The invariant
+//! is instead that every field of a record only rises. Replicas therefore merge their lists in any
+//! order, and an outdated list can neither undo a deregistration nor apply it to a later run.
+//!
+//! - A *session* is a numbered period in which a replica takes writes, usually one run of its
+//!   process. It is *settled* once its writes are handed over to the voters, or it is deregistered.
+//! - A replica's *record* has the numbers of its sessions. It is *open*, and the replica is a
+//!   participant, while the latest session is not deregistered.
+//! - A *promotion* is the moment at which a joining replica begins to vote. The replica is *intact*
+//!   if it was not deregistered since, and so has missed no purge.
 //! - The *digest* is a hash of the list, by which two replicas see whether their lists are equal.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
@@ -33,7 +43,8 @@ pub(crate) struct Participants {
     records: BTreeMap<ReplicaId, SessionRecord>,
     /// A hash of `records`.
     digest: u64,
-    /// The keys of the open records. Reads look at them, and they are few.
+    /// The keys of the open records. They are few, and are cached because reads of documents
+    /// consult them.
     open: Vec<ReplicaId>,
 }
 
@@ -78,8 +89,9 @@ pub(crate) struct Promotion {
 }
 
 impl ReplicaId {
-    /// Returns whether both ids have the same documents. A disk may move to another id, but all
-    /// storages that release 0.1.1 or 0.1.2 has created share one storage id.
+    /// Returns whether both replica ids name the same storage. A disk may move to another node id,
+    /// so equal storage ids are enough. The exception is the one id that all storages of release
+    /// 0.1.1 or 0.1.2 share.
     pub(crate) fn shares_disk(self, other: Self) -> bool {
         self == other || (self.storage == other.storage && self.storage != StorageId::UPGRADED)
     }
@@ -166,8 +178,9 @@ impl Participants {
         self.open.iter().map(|participant| participant.id)
     }
 
-    /// Returns whether `holder` wrote `version` itself, in a session that was neither handed over
-    /// nor given up. No watermark applies to such a document (PROTOCOL.md §6.10.4).
+    /// Returns whether `holder` wrote `version` itself, in a session that is neither handed over
+    /// nor deregistered. The holder may have the only copy, so no watermark applies to such a
+    /// document (PROTOCOL.md §6.10.4).
     pub(crate) fn is_unsettled(&self, holder: ReplicaId, version: Version) -> bool {
         // The storage may have run under another node id when it wrote the version.
         let writer = ReplicaId { id: version.node, ..holder };
@@ -180,9 +193,8 @@ impl Participants {
     }
 
     /// Merges `records` into the list. Every storage that has ever been a participant leaves a
-    /// record, and the list is saved and sent whole. So it keeps at most `ROSTER_MAX`, and drops
-    /// deregistered records before open ones. Only within that limit is the order of merges sure
-    /// not to matter.
+    /// record, and the list is saved and sent whole. So the list keeps at most `ROSTER_MAX`
+    /// records. Beyond that limit, the result can depend on the order of merges.
     pub(crate) fn merge(&mut self, records: Vec<(ReplicaId, SessionRecord)>) {
         if records.is_empty() {
             return;

@@ -1,11 +1,16 @@
-//! Wrappers for numbers from a peer, which cannot be used before validation (PROTOCOL.md
-//! §6.6.2).
+//! Wrappers for numbers from a peer, which cannot be used before validation (PROTOCOL.md §6.6.2).
 //!
-//! A *raw* value comes from a message or the storage, and is not validated yet. Its type keeps the
-//! number in a private field, which only its methods give out. They compare the number with the
-//! receiver's own clock and limits, never with another peer's values.
+//! B's clock is a year ahead, and so is its *GC watermark*, the stamp up to which it may have
+//! purged tombstones. If A adopted that watermark, A would have to stamp its writes above it, and C
+//! would refuse them all.
 //!
-//! A *purge record* is a horizon or a GC watermark.
+//! The invariant is that no such number is used unchecked. A *raw* value comes from a message or
+//! the storage, and is not validated yet. Its type keeps the number in a private field, which only
+//! its methods give out. They compare the number with the receiver's own clock and limits, never
+//! with another peer's values.
+//!
+//! A *purge record* is a GC watermark, or a *horizon*: the stamp up to which one replica's
+//! documents may be deleted keys.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -128,12 +133,12 @@ impl ArchivedRawCounter {
 }
 
 impl ArchivedSeqno {
-    /// Decodes the sequence number. Any value is allowed: one that is too low only makes its own
-    /// message stale, and a node overrides one that is too high by retrying with a purge token
-    /// (PROTOCOL.md §6.5.2).
+    /// Decodes the sequence number. Any value is allowed. A number that is too low only makes its
+    /// own message stale. If a number that is too high makes later messages stale, their sender
+    /// overrides it by retrying with a purge token (PROTOCOL.md §6.5.2).
     ///
-    /// Its epoch can differ from that of the connection either way, because a node whose clock is
-    /// behind raises its epoch when it hears of its previous run.
+    /// The epoch can be above or below that of the connection, because a node whose clock is behind
+    /// raises its epoch when it hears of its previous run.
     pub(crate) fn check(&self) -> Seqno {
         Seqno { epoch: self.epoch.to_native(), count: self.count.to_native() }
     }

@@ -1,13 +1,22 @@
 //! [`Receipts`]: the tombstones that each participant is known to hold, and which may therefore be
-//! purged in its absence (PROTOCOL.md §6.5.8).
+//! purged in its absence (PROTOCOL.md §6.5.8). A *participant* is a replica for which every purge
+//! waits.
 //!
-//! A receipt also names a sequence number. From that number on, the participant's messages hold no
-//! document that the tombstone deletes.
+//! A to E are the voters. E dies, and purges wait for it. Before E is given up, D dies, and so on
+//! with their successors. If each participant had to confirm at the time of the purge, one would
+//! always be absent, and nothing would ever be purged. So while purges are overdue, the voters
+//! confirm their tombstones in advance. Such a confirmation is a *receipt*, and D's receipts stand
+//! in for D once it has died.
+//!
+//! The invariant is that a participant which has given a receipt cannot bring that key back. Its
+//! storage holds the tombstone or something newer. The receipt also names a sequence number, from
+//! which on the participant's messages hold no document that the tombstone deletes. After the
+//! purge, its earlier messages are refused.
 //!
 //! Each receipt names one tombstone. A stamp could not stand for all older ones, because a replica
 //! that returns can bring an old tombstone which the participant has never seen.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,22 @@
-//! [`PurgeRegistry`]: a replica's saved list of participants, and the entries that the replica
-//! makes in it (PROTOCOL.md §6.10).
+//! [`PurgeRegistry`]: a replica's saved list of *participants*, the replicas for which purges wait,
+//! and the entries that the replica makes in that list (PROTOCOL.md §6.10).
 //!
-//! The watermark applies neither to an intact participant's documents nor to unsettled writes.
+//! C was *deregistered*, so purges no longer wait for it. It restarts behind a partition, and
+//! writes `k` at `None`. A and B cannot know that, and their *GC watermark*, the stamp up to which
+//! they may have purged, passes `k`. When C joins, it must drop its old documents that A and B
+//! lack, because those may be deleted keys. By its stamp alone, `k` would be dropped with them.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! The invariant is that each write of a replica belongs to a *session*: a numbered period whose
+//! start the replica has saved before the write. A session is *unsettled* until the replica has
+//! handed over its documents or is deregistered, and the watermark spares the writes of unsettled
+//! sessions. It also spares all documents of an *intact* participant, one that was not deregistered
+//! since it began to vote.
+//!
+//! So each start begins a session above the stamps of the replica's stored writes, and that
+//! registers the replica again. Only a *new* replica, which has had no session, puts its first one
+//! off until it is about to write or vote. If it dies while it copies, no purge waits for it.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp, View};
@@ -30,7 +43,8 @@ const SESSIONS_MAX: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PurgeRegistry {
     pub(crate) participants: Participants,
-    /// The replica's latest sessions, in order. A deregistration of any of them may yet arrive.
+    /// The replica's latest sessions, in order. Each start is kept, because news may yet arrive
+    /// that the sessions before it are deregistered.
     pub(crate) sessions: Vec<WriteSession>,
     /// The time of the replica's latest finished hand-over. Zombie removal warns if it drops a
     /// newer document (PROTOCOL.md §6.5.6).
@@ -69,8 +83,8 @@ impl SavedState {
         let after_writes = Timestamp::from_raw(latest_write.get().saturating_add(1));
         let is_clock_behind = after_writes > now;
 
-        // A new replica puts off its first session, which then begins at the wall clock. That is
-        // not possible while the clock is behind.
+        // A new replica puts off its first session, which later begins at the wall clock. While the
+        // clock is behind, that would be below the stored writes, so the session begins now.
         if !self.is_new() || is_clock_behind {
             self.begin_session(after_writes.max(now));
         }
@@ -96,7 +110,8 @@ impl SavedState {
         self.registry.participants.merge(ended.collect());
     }
 
-    /// Makes the replica a participant of its writes from `since` on (PROTOCOL.md §6.10.1).
+    /// Begins a session for the writes from the stamp `since` on, which makes the replica a
+    /// participant (PROTOCOL.md §6.10.1).
     pub(crate) fn begin_session(&mut self, since: Timestamp) {
         let own = self.own_record();
         let number = own.session.max(own.settled()) + 1;
@@ -129,8 +144,9 @@ impl SavedState {
         }
     }
 
-    /// Makes the own record name the replica's first unsettled session, once the one that it names
-    /// is settled. Peers need the start of that session to tell which writes the watermark spares.
+    /// Moves `unsettled` in the local replica's record to its first unsettled session, once the
+    /// session named there is settled. Peers need the start of that session to tell which writes
+    /// the watermark spares.
     fn advance_unsettled(&mut self) {
         let own = self.own_record();
         if own.has_unsettled_session() {
@@ -143,8 +159,8 @@ impl SavedState {
         }
     }
 
-    /// Records that the replica votes, and has missed no purge. That ends the records of the ids
-    /// under which its disk has run before.
+    /// Records that the replica votes, and has missed no purge. This deregisters the other node ids
+    /// under which its disk has run, because purges now wait for that disk under the present id.
     pub(super) fn note_promotion(&mut self) {
         let me = self.own_id();
         let own = self.own_record();
@@ -160,8 +176,8 @@ impl SavedState {
         Promotion { session, roster: roster.number, lineage: roster.lineage, dc }
     }
 
-    /// Returns whether the local replica has lost its vote, but no purge has passed it by. None of
-    /// its documents can then bring a deleted key back (PROTOCOL.md §6.10.4).
+    /// Returns whether the local replica has lost its vote, but every purge has still waited for
+    /// it. None of its documents can then bring a deleted key back (PROTOCOL.md §6.10.4).
     pub(crate) fn is_intact(&self) -> bool {
         !self.is_voting() && self.records_of_own_disk().any(|(_, record)| record.is_intact())
     }
@@ -206,7 +222,8 @@ impl SavedState {
 
     /// Records that the replica has handed over its documents at `now` (PROTOCOL.md §6.10.3).
     pub(crate) fn note_hand_over(&mut self, now: Timestamp, intent: Intent) {
-        // Any other replica has withheld documents up to the watermark.
+        // Only a voter or an intact participant can hand over everything. The documents of any
+        // other replica are subject to the watermark, so some of them may not have reached a voter.
         if self.is_voting() || self.is_intact() {
             self.registry.handed_over_at = now;
         }

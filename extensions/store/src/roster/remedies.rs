@@ -1,4 +1,5 @@
-//! The steps by which an operator can end the wait of a replica that is not ready.
+//! The advice that an unready replica appends to its reason for waiting: the steps by which an
+//! operator can end the wait. It only describes the state, and decides nothing.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -19,6 +20,8 @@ impl ReplicaSet<'_> {
         }
 
         let live = self.peers.len() + 1;
+        // Without a known store, the replica may be an emptied one that has yet to reach the
+        // others. So it is not advised to lower the count, which could found a second store.
         if !self.roster().exists() && !self.has_met_store() && live < self.founders_min() {
             remedies.push(
                 "it has found no store, and a new one needs all of `replicas_at_least`: start the \

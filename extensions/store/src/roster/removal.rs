@@ -1,13 +1,22 @@
-//! Decides which voters are removed from the roster, and which leavers it keeps (PROTOCOL.md
-//! §6.8.6).
+//! Decides which voters are removed from the roster, and which stay in it although they have
+//! stopped (PROTOCOL.md §6.8.6).
 //!
-//! An absent voter raises the quorum without helping to reach it. But `EachQuorum` needs a majority
-//! of each data centre, so a data centre's last voter matters.
+//! A to E are the voters. D and E stop for good, and then C crashes. If D and E had kept their
+//! votes, A and B would be two of five, and `Quorum` would fail. But removal can do harm too. Among
+//! A, B and C alone, C stops for a restart, and B crashes. If C had given up its vote, A could
+//! neither reach a quorum nor add C again.
 //!
-//! - A replica *departs* in one of two ways, its *intent*. It *leaves* with its node, and may
-//!   restart soon. Or it *retires* for good. Either way it first hands over its documents to other
-//!   voters.
-//! - A leaver is *kept* if it stays in the roster.
+//! The invariant is that a voter removes itself only if the other live voters are a majority of the
+//! next roster. Within that, the rules depend on how a replica *departs*, which is its *intent*.
+//! Either way it first hands over its documents to other voters.
+//!
+//! - A replica that *retires* departs for good, and gives up its vote.
+//! - A *leaver* stops with its node, and may restart soon. It gives up its vote unless it is
+//!   *kept*. It is kept if it is one of exactly three voters. It is also kept as the last voter of
+//!   a data centre, so that `EachQuorum` still counts that one, provided that the other live voters
+//!   are a majority.
+//! - A voter that is merely silent may be cut off, so it usually stays for `forget_after`. One that
+//!   is *gone*, that is, forgotten or running with another storage, is removed at once.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -44,10 +53,12 @@ impl ReplicaSet<'_> {
 
     /// Returns the time for which the voter `id` stays in the roster while it is absent.
     fn patience_with(&self, id: NodeId) -> Duration {
+        // A lost voter has a successor in its data centre, or a legacy store has given it up.
         let is_lost = self.state.ledger.get(id).is_lost;
         // Such a leaver would have removed itself, had it been able to.
         let is_unkept_leaver = self.has_left(id) && !self.keeps_leaver(id);
-        // A new voter has only copies. It matters only as the last voter of a data centre.
+        // A voter that has never voted or written has only copies of documents. It matters only as
+        // the last voter of a data centre.
         let is_dispensable = self.is_new(id) && !self.is_last_of_dc(id);
 
         if is_lost || is_unkept_leaver || is_dispensable {
@@ -57,7 +68,8 @@ impl ReplicaSet<'_> {
         }
     }
 
-    /// Returns whether the voter `id` has begun no session, and so has never voted.
+    /// Returns whether the voter `id` has begun no write session, and so has neither written nor
+    /// voted.
     fn is_new(&self, id: NodeId) -> bool {
         let Some(participant) = self.roster().replica_id(id) else { return false };
         self.state.participants().record(participant) == SessionRecord::of_new_replica()
@@ -69,11 +81,12 @@ impl ReplicaSet<'_> {
         if !self.state.is_voting() || !self.must_shrink_before(intent) {
             return None;
         }
+        // An overdue voter is to be removed anyway, so it goes before a kept leaver.
         if let Some(id) = self.overdue(wall) {
             return Some(id);
         }
 
-        // A leaver among three voters may merely be restarting, and two tolerate no failure.
+        // A leaver among three voters gets time to restart, because two voters tolerate no failure.
         let roster = self.roster();
         let patience = if roster.size() > KEEPS_LEAVERS { Duration::ZERO } else { RESTART_MAX };
         roster.ids().find(|id| self.has_left(*id) && self.is_away_for(*id, patience, wall))
@@ -86,11 +99,13 @@ impl ReplicaSet<'_> {
         let others = self.present_peers().len();
 
         let size_after = match intent {
+            // The replica stays a voter for now.
             Intent::Stay | Intent::HandOver => return false,
             // No roster would let the others reach `Quorum`, so the leavers keep their votes.
             Intent::Leave if !is_majority(others, self.config.counted_min()) => return false,
-            // The local replica stays in the roster.
+            // The local replica may be kept, and then counts as one more absent voter.
             Intent::Leave if size == KEEPS_LEAVERS || self.is_last_of_dc(self.state.me) => size,
+            // The local replica removes itself.
             Intent::Leave | Intent::Retire => size.saturating_sub(1),
         };
         !is_majority(others, size_after)
@@ -157,12 +172,14 @@ impl ReplicaSet<'_> {
         if size == KEEPS_LEAVERS {
             return true;
         }
+        // The data centre has other voters, so this one would only raise the quorum.
         if !self.is_last_of_dc(id) {
             return false;
         }
 
-        // This voter keeps the data centre counting, but must not cost the others their majority.
-        // The local replica is one of those others, unless it is the leaver.
+        // The last voter stays so that `EachQuorum` still counts its data centre, but only if the
+        // other live voters are a majority without it. The local replica is one of them, unless it
+        // is the leaver.
         let others = self.present_peers().len() + usize::from(id != self.state.me);
         is_majority(others, size)
     }
@@ -209,7 +226,8 @@ impl ReplicaSet<'_> {
 
         let live: Vec<NodeId> = self.other_voters().filter(|id| local.contains(id)).collect();
 
-        // A majority of the others is enough. If fewer are live, all of those must do.
+        // A majority of the other local voters is enough. If fewer are live, each live one is
+        // needed.
         let majority = self.other_local_voters().count() / 2 + 1;
         let needed = live.len().min(majority);
         (live, needed)

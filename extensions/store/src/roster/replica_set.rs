@@ -1,8 +1,23 @@
 //! [`ReplicaSet`]: a replica's saved state combined with the list of live replicas (PROTOCOL.md
-//! §6.8.4).
+//! §6.8.4). The sibling modules add their decisions to this type.
 //!
-//! A *peer* is another replica that the membership shows as live. Any other is *absent*, and an
-//! absent voter is *missing*.
+//! A, B and C are the voters, and C is cut off. C cannot tell that from the death of A and B. If C
+//! took their silence for final, it would remove both from the roster, and both sides would write
+//! at `Quorum`. But if A restarts with an empty disk, its former vote can never return, and waiting
+//! for it is useless.
+//!
+//! The invariant is that silence alone never lets a roster change go without a majority. So this
+//! module tells these cases apart:
+//!
+//! - A *peer* is another replica that the membership shows as live. Any other is *absent*.
+//! - An absent voter is *missing*. It still counts towards the size of each majority.
+//! - A voter is *gone* only on evidence: it is absent and an operator has forgotten it, or its node
+//!   id runs with another storage. A roster change can do without it.
+//!
+//! A peer reports its state in a *summary*, the header with its phase, storage id and roster id.
+//! That report overrides gossip, which can lag. `informed` and `reviewed` turn the reports and the
+//! liveness into the next saved state. They mostly update the *ledger*, the saved record of the
+//! other replicas and of past purges.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -43,13 +58,14 @@ pub(crate) struct LivePeer<'a> {
     pub(crate) heard: Option<&'a PeerReport>,
 }
 
-/// The latest status that another replica has reported in the process lifetime named by `epoch`.
+/// The latest report of another replica. It holds only for the run of its process that `epoch`
+/// names.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerReport {
     pub(crate) epoch: u64,
     pub(crate) summary: ReplicaSummary,
     pub(crate) ledger: Option<Arc<PeerLedger>>,
-    /// Whether the local replica was joining when it received this status.
+    /// Whether the local replica was joining when it received this report.
     pub(crate) was_joining: bool,
 }
 
@@ -132,8 +148,8 @@ impl<'a> ReplicaSet<'a> {
         id == self.state.me || self.peer(id).is_some()
     }
 
-    /// Returns whether `peer` is in the roster and not joining, by its last reported status or else
-    /// by its metadata.
+    /// Returns whether `peer` is in the roster and not joining, by its summary, or else by its
+    /// gossiped metadata.
     pub(crate) fn votes(&self, peer: &LivePeer<'_>) -> bool {
         match peer.summary() {
             Some(summary) => summary.votes_in(self.roster(), peer.id),
@@ -189,13 +205,16 @@ impl<'a> ReplicaSet<'a> {
     /// Returns whether the voter `id` is gone: absent and forgotten by an operator, or running with
     /// a different storage than the roster records.
     pub(crate) fn is_gone(&self, id: NodeId) -> bool {
+        // The roster may list the local node id with an earlier storage.
         if id == self.state.me {
             return !self.state.is_in_roster();
         }
+        // An absent voter may merely be cut off, so it is gone only if it was forgotten.
         let Some(peer) = self.peer(id) else { return self.state.ledger.get(id).is_removed() };
+        // The storage of a peer is unknown until it has reported.
         let Some(summary) = peer.summary() else { return false };
 
-        // If the rosters differ, the recorded storage may be outdated, so a mismatch proves
+        // If the rosters differ, the local one may name an outdated storage, so a mismatch proves
         // nothing.
         let roster = self.roster();
         summary.holds(roster.id()) && !roster.includes(id, summary.storage)
@@ -252,16 +271,19 @@ impl<'a> ReplicaSet<'a> {
     /// Returns whether this replica has never voted, and knows of a store whose documents it must
     /// copy (PROTOCOL.md §6.4.7).
     pub(crate) fn needs_first_copy(&self) -> bool {
+        // A replica copies the store before it first votes.
         if self.state.has_ever_voted() {
             return false;
         }
+        // A roster proves that a store exists. A replica that may not found one, or whose volume
+        // may be missing, has to assume so.
         let is_forbidden = self.stance.permission == Permission::Forbidden;
         if self.roster().exists() || is_forbidden || self.may_lack_volume() {
             return true;
         }
 
-        // A founder can see another one vote before their roster arrives, but it has begun a
-        // session.
+        // A peer that has finished joining proves it too, unless both are founders and their roster
+        // has yet to arrive here. A founder has begun a session, so it is not new.
         self.state.is_new() && self.peers.iter().any(|peer| !peer.is_joining())
     }
 
@@ -275,8 +297,8 @@ impl<'a> ReplicaSet<'a> {
         known.filter(|id| *id != self.state.me).map(|id| (id, self.state_of(id))).collect()
     }
 
-    /// Returns the state of the other replica `id`. Without a roster, the peer's own word and the
-    /// ledger stand in for it.
+    /// Returns the state of the other replica `id`. Without a roster, the replica's own report and
+    /// the ledger decide it.
     fn state_of(&self, id: NodeId) -> ReplicaState {
         let roster = self.roster();
         if let Some(peer) = self.peer(id) {
@@ -319,21 +341,23 @@ impl<'a> ReplicaSet<'a> {
             && !self.awaits_permit_of(peer)
     }
 
-    /// Returns a copy of the state, updated from the ledger that `peer` has sent: which absent
-    /// replicas exist, have left or are removed, and the peer's own purge generation.
+    /// Returns a copy of the state, updated from the ledger that `peer` has sent: the peer's
+    /// generation and watermark, and which absent replicas exist, have left or are removed.
     pub(crate) fn informed(&self, peer: NodeId, ledger: &PeerLedger) -> SavedState {
         let mut state = self.state.clone();
         let Some(peer) = self.peer(peer) else { return state };
 
         if self.votes(peer) {
-            // The peer's next missed purge must get a generation above the one that it has cleaned
-            // up after.
+            // The saved generation exposes the peer if it is later restored from an old copy
+            // (§6.5.9). A purge that the peer misses must also get a greater one.
             state.note_generation(peer.id, ledger.generation);
         }
 
         if peer.summary().is_some_and(|summary| summary.is_intact) {
-            // After a merge, replicas can return that have missed the purges of the peer's store.
-            // The lists need not be equal, because a higher watermark costs a participant nothing.
+            // The peer may come from a store that has lost a merge. Its watermark is needed here,
+            // because replicas that have missed that store's purges can still return. The lists
+            // need not be equal, because the watermark does not apply to the documents that
+            // participants must keep (§6.10.4).
             state.raise_watermark(ledger.watermark);
         }
 
@@ -350,7 +374,7 @@ impl<'a> ReplicaSet<'a> {
 
     /// Returns a copy of the state with up-to-date records of the live, absent and removed
     /// replicas. The local replica becomes joining if it has missed a purge. `leavers` are the
-    /// members that have left.
+    /// nodes that the membership shows as having left.
     pub(crate) fn reviewed(&self, wall: WallTime, leavers: &[NodeId]) -> SavedState {
         let mut state = self.state.clone();
 
@@ -362,6 +386,7 @@ impl<'a> ReplicaSet<'a> {
             state.ledger.note_left(*id);
         }
 
+        // The remaining steps all need a roster.
         if !self.roster().exists() {
             self.note_legacy_leavers(&mut state, wall);
             return state;
@@ -372,7 +397,7 @@ impl<'a> ReplicaSet<'a> {
         }
         self.review_participants(&mut state, wall);
 
-        // The ledger follows the roster.
+        // An absent replica that the roster does not list counts as removed (§6.9.4).
         for id in self.absent_members() {
             if !self.roster().lists(id) {
                 state.ledger.remove(id);
@@ -387,9 +412,9 @@ impl<'a> ReplicaSet<'a> {
         state
     }
 
-    /// Returns whether the ledger should record `peer` as a running replica. It must have spoken,
-    /// and either side must belong to a store. Two new replicas without a roster do not record each
-    /// other, so that neither waits for the other later.
+    /// Returns whether the ledger should record `peer` as a running replica. The peer must have
+    /// reported, and one of the two must belong to a store. Two new replicas without a roster do
+    /// not record each other, so that neither waits for the other later.
     fn should_record(&self, peer: &LivePeer<'_>) -> bool {
         let has_store = self.roster().exists() || !self.state.join.is_joining;
         peer.heard.is_some() && (has_store || peer.has_store())

@@ -1,7 +1,23 @@
 //! [`SavedState`]: the cluster state that a replica saves besides its documents, and the rules for
 //! changing it (PROTOCOL.md §6.8.1, §6.8.3).
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! A, B and C are the voters. A and B accept the addition of D, so that roster is chosen. Then B
+//! restarts. If B had forgotten its acceptance, B and C could accept the addition of E instead. Two
+//! different rosters would have the same number, and each could get successors of its own.
+//!
+//! The invariant is that a restart takes back nothing that the replica has told a peer: no promise,
+//! no acceptance and no confirmation of a purge. Its roster is only ever replaced by a newer one.
+//!
+//! So the methods here change a copy of the state, which the caller saves before it acts on it. The
+//! replica promises and accepts only while it votes, and only for the successor of its own roster.
+//! It adopts any newer roster at once. If that roster lacks it, the replica becomes *joining*: it
+//! does not vote until it has been added again and has caught up.
+//!
+//! A *lineage* is the random id of a chain of rosters. If two chains meet, their stores *merge*,
+//! and the replicas with the lesser roster join the other store. A *participant* is a replica for
+//! which purges wait. The *GC watermark* is the stamp up to which tombstones may have been purged.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +35,13 @@ use super::{Lineage, RawRoster, Roster, RosterId, StorageId};
 /// The name of the storage record (mark) that holds the [`Agreement`].
 pub(crate) const MARK: &str = "v1.roster";
 
-/// A replica's saved cluster state, in four storage records: participants, ledger, agreement and
-/// join progress.
+/// A replica's saved cluster state, in four marks (metadata records of the storage): the registry
+/// of participants, the ledger, the agreement and the join progress.
 ///
-/// The records are saved in that order, and a crash can come between two of them. So a new voter's
-/// flags are cleared in the ledger before the roster lists it, and [`SavedState::open`] marks the
-/// replica as joining if its roster does not list it.
+/// The marks are saved in that order, and a crash can come between two of them. The ledger precedes
+/// the agreement, so a voter that is added again is no longer flagged as removed when the roster
+/// lists it. The join progress can lag, so [`SavedState::open`] marks the replica as joining if its
+/// roster does not list it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SavedState {
     pub(crate) me: NodeId,
@@ -39,11 +56,13 @@ pub(crate) struct SavedState {
 pub(crate) struct Agreement {
     pub(crate) storage: StorageId,
     pub(crate) roster: Roster,
-    /// Whether the replica last joined from an unrelated chain of rosters (another lineage). A file
-    /// without participants has only this sign of a merge.
+    /// Whether the replica's latest join began with a lost merge: it adopted a roster of another
+    /// lineage. Files of releases up to 0.1.4 have no participants, and so no other sign of a
+    /// merge.
     pub(crate) keeps_all: bool,
     /// The greatest Paxos ballot that the replica has promised or accepted under `roster`.
     pub(crate) promised: u64,
+    /// The latest successor of `roster` that the replica has accepted, with its ballot.
     pub(crate) accepted: Option<(u64, Roster)>,
     /// The voters and participants that are not live, each with the time since which it is away.
     pub(crate) away: BTreeMap<NodeId, Away>,
@@ -77,6 +96,7 @@ impl SavedState {
             state.join.is_joining = true;
         }
 
+        // A storage that has no record of its own even after the legacy rules is a new replica.
         state.upgrade_on_open();
         if state.own_record() == SessionRecord::default() {
             state.note_own(SessionRecord::of_new_replica());
@@ -123,15 +143,16 @@ impl SavedState {
         summary.participants == self.participants().digest()
     }
 
-    /// Returns whether the sender of `summary` is a participant that no purge has passed by. Its
-    /// own word counts only if both hold the same list of participants.
+    /// Returns whether the sender of `summary` does not vote, but is *intact*: every purge since it
+    /// last voted has waited for it. Its claim counts only if both hold the same list of
+    /// participants, because it may otherwise not know that it was deregistered.
     pub(crate) fn is_intact_peer(&self, summary: &ReplicaSummary) -> bool {
         summary.is_intact && self.shares_participants(summary)
     }
 
     /// Returns the timestamp up to which documents from the sender `id` are refused because they
-    /// could revive purged keys, or `None` if all are accepted (PROTOCOL.md §6.5.5).
-    /// `generation` numbers the latest missed purge that the sender has cleaned up after.
+    /// could revive purged keys, or `None` if all are accepted (PROTOCOL.md §6.5.5). `generation`
+    /// is the sender's own count of the purges that its storage reflects.
     pub(crate) fn watermark_for(
         &self,
         id: NodeId,
@@ -149,7 +170,9 @@ impl SavedState {
             return Some(self.ledger.watermark);
         }
 
-        // Only a legacy store has purged without waiting for a voter. Its ledger records that.
+        // A voter has missed a purge only if it was restored from an old copy (§6.5.9), or if a
+        // legacy store has purged without it (§6.9.5). It then shows a lower generation than the
+        // ledger has for it.
         let missed = self.ledger.get(id).missed;
         (generation < missed.generation).then_some(missed.horizon)
     }
@@ -157,6 +180,7 @@ impl SavedState {
     /// Adopts `roster` if it is newer than the current one, and resets the Paxos state. The replica
     /// becomes joining if `roster` does not list it (PROTOCOL.md §6.8.1).
     pub(crate) fn handle_roster(&mut self, roster: &Roster) {
+        // Rosters arrive repeatedly and in any order.
         if roster.id() <= self.roster().id() {
             return;
         }
@@ -174,6 +198,7 @@ impl SavedState {
         self.reset_added_voters(&former);
 
         if !self.is_in_roster() {
+            // Purges can go on without a replica outside the roster, so it must catch up to vote.
             self.start_joining();
             let has_lost_merge = former_lineage.is_some_and(|former| former != lineage);
             self.agreement.keeps_all |= has_lost_merge;
@@ -194,17 +219,20 @@ impl SavedState {
 
     /// Updates the records of a voter that is about to adopt a roster of `lineage` without itself.
     fn prepare_for_removal(&mut self, lineage: Lineage) {
-        // The absent replicas may have come and gone since this one was removed.
+        // The saved times of absence are outdated, because those replicas may have come and gone
+        // since this one was removed.
         self.agreement.away.retain(|_, away| away.is_legacy_leaver);
 
-        // The store loses a merge. Its voters may hold the only copies of writes, so they must be
-        // participants before their roster is replaced (PROTOCOL.md §6.9.6).
+        // Another lineage means that the local store loses a merge. Its voters may hold the only
+        // copies of writes, so they must be participants before their roster is replaced
+        // (PROTOCOL.md §6.9.6).
         if lineage != self.roster().id().lineage {
             self.register_legacy_voters();
         }
     }
 
-    /// Returns whether the replica, which a roster of `lineage` includes, is one of its founders.
+    /// Returns whether the replica is a founder of the store with `lineage`. Call it only if a
+    /// roster of that store includes the replica.
     fn is_founder_of(&self, lineage: Lineage, former_lineage: Option<Lineage>) -> bool {
         // An upgrade goes on with an existing store, whose purges the replica may have missed.
         let is_other_store = lineage != Lineage::UPGRADED && former_lineage != Some(lineage);
@@ -213,8 +241,7 @@ impl SavedState {
     }
 
     /// Clears the ledger's flags and missed purges for the voters that the roster `former` did not
-    /// include. These records are about their earlier lives. The first roster only clears the
-    /// removal of known nodes.
+    /// include, because those records are from before their addition.
     fn reset_added_voters(&mut self, former: &Roster) {
         let Agreement { roster, away, .. } = &mut self.agreement;
         for (&id, voter) in roster.voters() {
@@ -222,7 +249,9 @@ impl SavedState {
                 continue;
             }
 
-            // In an upgraded store's first roster, keep the records of leaves and missed purges.
+            // A legacy store's first roster adds nobody, so the known nodes keep their records of
+            // leaves and missed purges. Only the flags of a removal are cleared, because the roster
+            // contradicts them.
             if former.exists() || !self.ledger.members.contains_key(&id) {
                 *self.ledger.entry(id) = LedgerEntry::default();
                 away.remove(&id);
@@ -276,9 +305,10 @@ impl SavedState {
         self.is_voting() && self.roster().id() == roster
     }
 
-    /// Confirms a purge of tombstones by raising the watermark to `horizon`, the greatest of their
-    /// stamps. Returns `false` and changes nothing unless the replica is a voter, and holds the
-    /// roster and the participants of the `sender`, which has checked their receipts.
+    /// Confirms a purge by raising the watermark to `horizon`, the greatest stamp of its
+    /// tombstones. Returns `false` and changes nothing unless the replica votes, and holds the same
+    /// roster and participants as the coordinator `sender`. With another list, the coordinator may
+    /// have overlooked a participant for which the purge must wait.
     pub(crate) fn handle_confirm(&mut self, sender: &ReplicaSummary, horizon: Timestamp) -> bool {
         let is_confirmed = self.is_voting() && self.agrees(sender);
         if is_confirmed {

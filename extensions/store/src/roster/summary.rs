@@ -1,7 +1,19 @@
-//! [`ReplicaSummary`]: the sender's phase, storage id and roster id, sent in a message header
-//! (PROTOCOL.md §6.8.2).
+//! [`ReplicaSummary`]: the header in which a replica's messages carry its phase, its storage id and
+//! the id of its roster (PROTOCOL.md §6.8.2).
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! A, B and C are the voters. While A is cut off, D and E are added, and C, D and E store `k` at
+//! `Quorum`. A then reaches B, and reads `k`. A and B are a majority of the roster that A knows,
+//! and both lack `k`.
+//!
+//! The invariant is that all answers of one quorum come from voters of one roster. So an answer
+//! counts only if its summary shows the receiver's own roster, the storage that this roster lists
+//! for the sender, and that the sender has finished joining. B's summary shows a newer roster, so A
+//! adopts that one and reads again.
+//!
+//! The summary also has a hash of the sender's list of *participants*, the replicas for which
+//! purges wait, because a purge needs equal lists too.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use chinwag::NodeId;
 use chinwag::client::Headers;
@@ -23,8 +35,8 @@ const LEN: usize = FLAGS_AT + 1 + 2 * size_of::<u64>();
 
 /// The flag for [`ReplicaSummary::is_intact`].
 const INTACT: u8 = 1;
-/// The flags for [`ReplicaSummary::stance`]. Release 0.2.0 knows only the first, so it never waits
-/// for a replica that awaits a permit, and counts as one on files.
+/// The flags for [`ReplicaSummary::stance`]. Release 0.2.0 knows only the first. So a replica of
+/// that release never waits for a peer that awaits a permit, and its peers take it to be on files.
 const MAY_FOUND: u8 = 2;
 const AWAITS_PERMIT: u8 = 4;
 const IN_MEMORY: u8 = 8;
@@ -50,8 +62,9 @@ pub(crate) struct ReplicaSummary {
     pub(crate) participants: u64,
     /// The number of the sender's latest session in that list.
     pub(crate) session: u64,
-    /// Whether the sender is, by that list, a participant that no purge has passed by.
+    /// Whether the sender has lost its vote, but by that list every purge has still waited for it.
     pub(crate) is_intact: bool,
+    /// The facts that decide whether the sender may found a new store.
     pub(crate) stance: Stance,
 }
 

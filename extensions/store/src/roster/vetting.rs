@@ -1,12 +1,20 @@
-//! The record that a joining replica had the `LocalQuorum` writes of its data centre when it asked
-//! to be added to the roster (PROTOCOL.md §6.8.5).
+//! Decides whether a newly added replica may vote although it cannot reach all the voters that it
+//! should copy from (PROTOCOL.md §6.8.5).
 //!
-//! *Local* voters are those of the replica's data centre, and a `LocalQuorum` write is held by a
-//! majority of them.
+//! *Local* voters are those of the replica's data centre, and a majority of them holds each
+//! `LocalQuorum` write. A joining replica compares its documents with theirs before it asks to be
+//! added, and again before it votes. A voter that is *sick*, so that all exchanges with it fail,
+//! would keep the replica waiting in the roster, where it raises the quorum.
 //!
-//! Once added, a replica normally compares itself with the local voters again before it votes. If
-//! it cannot, because they are sick, it may still vote if it is *vetted*: every local majority that
-//! includes it must have each such write all the same. The saved mark can prove that.
+//! Skipping that voter is not always safe. A, B and C are the local voters, and D has compared
+//! itself with them. A and B then store `k`, and D is added. A loses its disk and is removed, and B
+//! gets sick. If D voted now, C and D would be a local majority that lacks `k`.
+//!
+//! The invariant is that every local majority includes a holder of each `LocalQuorum` write. A
+//! replica is *vetted* if that is sure without a further comparison, and only then may it skip sick
+//! voters. To show it, the replica saves the local voters in a mark (a metadata record) before it
+//! asks to be added. In the history above, the mark lists A, which is no voter any more, so D waits
+//! for B.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -24,6 +32,7 @@ const VOTER_LEN: usize = 16;
 impl ReplicaSet<'_> {
     /// Returns the mark to save before the replica asks to be added, unless it needs none.
     pub(crate) fn vetting_mark(&self) -> Option<Bytes> {
+        // With one data centre, `is_vetted` holds without a mark.
         if !self.has_remote_voters() {
             return None;
         }
@@ -39,15 +48,16 @@ impl ReplicaSet<'_> {
             return true;
         }
 
-        // With an odd number of others, each majority with this replica has more than half of them,
-        // and so includes a holder of each write.
+        // If the number of other local voters is odd, each local majority with this replica has
+        // more than half of them, and so includes a holder of each write.
         let voters = self.encoded_local_voters();
         if voters.len() % 2 == 1 {
             return true;
         }
 
-        // Otherwise it has just half of them. That is enough for the writes since the mark, if none
-        // of their holders has been removed. This replica has the earlier writes itself.
+        // If that number is even, such a majority may have just half of them. That is enough for
+        // the writes since the mark, if none of their holders has been removed. This replica has
+        // the earlier writes itself.
         let mut marked_voters = mark.chunks(VOTER_LEN);
         !mark.is_empty() && marked_voters.all(|marked| voters.iter().any(|voter| voter == marked))
     }
