@@ -1,4 +1,20 @@
 //! The Paxos acceptor: votes on proposals for the next roster (PROTOCOL.md §6.8.3).
+//!
+//! Agreeing on the voters does not move any data. Suppose that B and C store the key `k` at
+//! `Quorum`, while the third voter, A, lags. C is removed from the roster, and then B. With plain
+//! Paxos, the only voter now lacks `k`.
+//!
+//! The invariant is that each majority of a roster holds the `Quorum` writes of all earlier rosters
+//! (within the limits of §6.8.8).
+//!
+//! So the acceptor adds a step to Paxos. It accepts a proposal only after it has *compared* itself
+//! with enough voters to form a majority: it has completed an anti-entropy exchange with each.
+//! Those exchanges must have begun after the *request* first arrived, which is the id that all of a
+//! proposer's ballots for one change share. A voter that is *gone*, that is, forgotten or emptied,
+//! can never answer. So all voters that are not gone may together stand for a majority.
+//!
+//! The acceptor also gives no promise to a proposer that wants to remove another voter which is
+//! live here and not gone.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +27,8 @@ use crate::replica::wire::{Motion, Vote};
 use crate::roster::RosterId;
 use crate::roster::state::SavedState;
 
-/// Votes on a Paxos request from `proposer`, whose current roster is `under`. A promise or
-/// acceptance is saved before the vote is returned.
+/// Votes on a Paxos message from `proposer`, whose current roster is `under`. A promise or
+/// acceptance is saved before the vote is returned. The default `Vote` grants nothing.
 pub(crate) async fn vote(
     shared: &Shared,
     (proposer, request): (NodeId, RequestId),
@@ -25,7 +41,8 @@ pub(crate) async fn vote(
         Vote { is_granted, promised: agreement.promised, accepted: agreement.accepted.clone() }
     };
 
-    // This starts the exchanges that the replica needs before it may accept.
+    // Noting the request wakes the task `upkeep`, which asks for the exchanges that the replica
+    // needs before it may accept.
     let note_request = || {
         let arrived = shared.readiness.evidence().note_request(under, proposer, request);
         replica.standing.notify_change();
@@ -33,7 +50,9 @@ pub(crate) async fn vote(
     };
 
     match motion {
-        // The proposer is about to found a roster with this replica (PROTOCOL.md §6.10.1).
+        // A new replica, which has never written or voted, gets a `Prepare` as an invitation to
+        // found a roster. Founders vote at once, so purges must wait for it from now on
+        // (PROTOCOL.md §6.10.1).
         Motion::Prepare { removes: None, .. } if replica.standing.state().is_new() => {
             replica.become_participant().await.map(|()| Vote::default())
         }
@@ -41,6 +60,7 @@ pub(crate) async fn vote(
             let objects = replica.standing.replicas(|replicas| {
                 removes.is_some_and(|id| replicas.objects_to_removal(proposer, id))
             })?;
+            // Two voters that cannot reach each other would otherwise keep removing each other.
             if objects {
                 return Ok(Vote::default());
             }
@@ -50,16 +70,19 @@ pub(crate) async fn vote(
         }
         Motion::Accept { ballot, next, gone } => {
             let asked = note_request();
+            // The replica may still lack `Quorum` writes. Its exchanges go on, and count for the
+            // next ballot of the same request.
             if !catch_up(shared, under, asked, &gone).await? {
                 return Ok(Vote::default());
             }
             replica.amend(|state| vote(state.handle_accept(under, ballot, next), state)).await
         }
+        // A greeting only carries the roster, which the handler has already seen.
         Motion::Greet => Ok(Vote::default()),
     }
 }
 
-/// Waits up to `timeout` until the replica has synchronized with enough voters of the roster
+/// Waits up to `timeout` until the replica has compared itself with enough voters of the roster
 /// `under` to have every `Quorum` write from before `asked`. Absent voters in `gone` are not
 /// needed. Returns `false` on timeout, or if the replica does not vote in that roster.
 async fn catch_up(
@@ -71,6 +94,7 @@ async fn catch_up(
     let until = shared.replica.node()?.now().mono + shared.config.timeout;
     let outcome = shared.wait_for(until, |replicas| {
         let compared = shared.readiness.evidence().compared(under, asked);
+        // The replica holds another roster or is joining, so it could not accept anyway.
         if !replicas.state.votes_under(under) {
             return Some(false);
         }

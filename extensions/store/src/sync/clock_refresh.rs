@@ -1,8 +1,18 @@
 //! [`ClockRefresh`]: asks the peers for their clocks again, before their readings refuse a write
 //! (PROTOCOL.md §6.2.5).
 //!
-//! A reading advances by the monotonic clock. So it is wrong once the peer's wall clock has jumped,
-//! or the local host has slept.
+//! A replica refuses writes while its wall clock is far from those of most peers. It knows a peer's
+//! clock from a *reading*: the wall time that the peer last sent, advanced by the local monotonic
+//! clock. Suppose that A's host sleeps for a day, during which its monotonic clock stands still.
+//! A's wall clock is right when it wakes, but its readings of B and C are a day behind. A would
+//! refuse writes until an exchange happens to renew them. A jump of the peers' wall clocks has the
+//! same effect.
+//!
+//! The invariant is that old readings refuse a write only if their peers give no new ones in time.
+//!
+//! So before a write is refused, the replica asks the live *witnesses*, the peers whose readings
+//! contradict its clock. It waits for at most `timeout`, and concurrent writes share that wait. The
+//! old reading stands for a witness that does not answer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -48,6 +58,7 @@ impl ClockRefresh {
     /// Runs a refresh, unless another one has ended since `ended_before` was read.
     async fn share_or_run(&self, ended_before: u64) -> Result<(), Failure> {
         let _round = self.round_lock.lock().await;
+        // A refresh has ended while this write waited for the lock, so the write uses its readings.
         if self.ended.load(Ordering::Acquire) != ended_before {
             return Ok(());
         }
@@ -90,7 +101,7 @@ impl ClockRefresh {
         let until = replica.runtime().now().mono + replica.config.timeout;
         let client = peers::client(&replica.node()?, peer, until);
 
-        // Any answer has a new reading. Without one, the old reading stands.
+        // `ask_roots` records the reading in the answer. Without an answer, the old reading stands.
         let _answer = peers::until_admitted(replica, || peers::ask_roots(replica, &client)).await;
         Ok(())
     }

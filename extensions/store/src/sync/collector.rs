@@ -1,5 +1,21 @@
 //! Collects receipts while purges wait, so that a voter which dies meanwhile holds back only the
 //! tombstones that it lacks (PROTOCOL.md §6.5.8).
+//!
+//! A tombstone is purged only once every *participant* has held it, that is, every replica that may
+//! hold the only copy of a write. Suppose that C dies, and the key `k` is then deleted. A and B
+//! hold the tombstone, but its purge waits for C. Before C is given up, B dies too, and can no
+//! longer confirm that it holds the tombstone. If absences keep overlapping, nothing is ever
+//! purged.
+//!
+//! A *receipt* is a confirmation in advance. The invariant is that a replica has a participant's
+//! receipt for a tombstone only if that participant has durably held the tombstone or something
+//! newer. The receipts come with a sequence number, by which a purge fences off the participant's
+//! earlier messages.
+//!
+//! Once a purge is overdue by a sixteenth of `forget_after`, each voter asks every other live voter
+//! for its receipts, and for those that it has of absent participants. It asks only about
+//! tombstones older than `purge_after`. An answer counts only if both sides hold the same roster
+//! and list of participants. Receipts are kept in memory, so losing them only delays purges.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,8 +37,8 @@ use crate::roster::receipts::TombstoneId;
 use crate::roster::replica_set::ReplicaSet;
 use crate::roster::summary::ReplicaSummary;
 
-/// How often in each `forget_after` a voter is asked. The first time comes when a purge is overdue
-/// by one such period, so that restarts and short outages cause no traffic.
+/// The number of times that a voter is asked in each `forget_after`. The first time comes when a
+/// purge is overdue by one such period, so that restarts and short outages cause no traffic.
 const ROUNDS: u32 = 16;
 
 /// A participant, and a live voter that is this participant or may have its receipts.
@@ -39,12 +55,14 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         let state = replica.standing.state();
         let overdue = replica.purge_overdue();
 
-        // Receipts are needed only while a purge is overdue, and only from open records.
+        // Receipts are needed only while a purge is overdue, and only from replicas that are still
+        // participants.
         replica.standing.receipts().retain(|participant, _| {
             !overdue.is_zero() && state.participants().record(*participant).is_open()
         });
 
         not_before.retain(|_, time| now < *time);
+        // Only a voter can coordinate a purge, so no other replica needs receipts.
         let mut due = if overdue >= period && state.is_voting() {
             replica.standing.replicas(sources)?
         } else {
@@ -58,6 +76,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         }
 
         for (source, result) in due.iter().zip(results) {
+            // A source that has failed is asked again soon, because its receipts are still missing.
             let pause = if result.is_err() { UPKEEP_EVERY } else { period };
             not_before.insert(*source, now + pause);
         }
@@ -66,7 +85,9 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
     }
 }
 
-/// Pairs each live voter with itself, and with each absent participant.
+/// Returns the sources of receipts: each other live voter for its own, and for those of each absent
+/// participant. A voter with another roster or list of participants is left out, because its answer
+/// would not count.
 fn sources(replicas: &ReplicaSet<'_>) -> Vec<ReceiptSource> {
     let mut sources = Vec::new();
     for (participant, _) in replicas.state.participants().open() {
@@ -83,7 +104,9 @@ fn sources(replicas: &ReplicaSet<'_>) -> Vec<ReceiptSource> {
 async fn collect(replica: &Replica, (participant, voter): ReceiptSource) -> Result<(), Status> {
     let client = replica.node()?.client::<StoreService>(voter).timeout(replica.config.timeout);
 
-    // Until then, the participant may still meet the writer of an older document.
+    // A receipt is for a tombstone that is old enough to be purged. Before that, the participant
+    // may still learn of a replica that has written an older document, and for which the purge must
+    // wait.
     let last = earlier(replica.node()?.now().wall, replica.config.purge_after);
 
     for keyspace in replica.documents.keyspaces() {
@@ -91,6 +114,8 @@ async fn collect(replica: &Replica, (participant, voter): ReceiptSource) -> Resu
             if let Some(held) = replica.standing.receipts().get(&participant) {
                 batch.retain(|tombstone| !held.contains(&keyspace, tombstone));
             }
+            // Nothing is left to ask. The task yields, because many such batches would starve the
+            // others.
             if batch.is_empty() {
                 yield_now().await;
                 continue;
@@ -102,11 +127,13 @@ async fn collect(replica: &Replica, (participant, voter): ReceiptSource) -> Resu
             let question = AskReceipts { id, storage, keyspace: keyspace.clone(), tombstones };
             let reply = client.request::<AskReceipts>(&question).send().await?;
 
+            // The voter has no receipts of this participant at all.
             let Some(receipts) = reply.body.as_ref() else { return Ok(()) };
             if receipts.are_held.len() != batch.len() {
                 return Err(replica.refuse("the number of receipts"));
             }
-            // The voter may be the only one that knows of a further participant.
+            // With another list, the voter may know of a further participant that a purge here
+            // would overlook.
             let state = replica.standing.state();
             let summary = replica.checked(ReplicaSummary::of(&reply.headers))?;
             if !state.agrees(&summary) {
@@ -144,8 +171,8 @@ async fn drop_outdated(replica: &Replica) {
     }
 }
 
-/// Says which of `tombstones` `participant` holds: from the index if that is the local voter, and
-/// otherwise from its receipts.
+/// Answers a request for receipts: returns which of the `tombstones` the `participant` holds.
+/// Returns `None` if the local replica has no receipts of it.
 pub(super) fn answer(
     replica: &Replica,
     participant: ReplicaId,
@@ -153,6 +180,7 @@ pub(super) fn answer(
     tombstones: &[(Key, Version)],
 ) -> Result<Option<ReceiptsReply>, Failure> {
     let state = replica.standing.state();
+    // A voter gives its own receipts from its index. A newer version is as good as the tombstone.
     if participant == state.own_id() && state.is_voting() {
         let are_held = replica.documents.index(keyspace, |index| {
             tombstones.iter().map(|(key, version)| index.version(key) >= Some(*version)).collect()
@@ -160,6 +188,7 @@ pub(super) fn answer(
         return Ok(Some(ReceiptsReply { are_held, seqno: replica.standing.seqno()? }));
     }
 
+    // For any other participant, the replica passes on the receipts that it has collected.
     let receipts = replica.standing.receipts();
     let Some(held) = receipts.get(&participant) else { return Ok(None) };
     let are_held = tombstones.iter().map(|tombstone| held.contains(keyspace, tombstone)).collect();

@@ -1,5 +1,25 @@
 //! [`PurgeCoordinator`]: purges old tombstones once every participant has confirmed them
 //! (PROTOCOL.md §6.5).
+//!
+//! Purging by age alone, as with Cassandra's `gc_grace_seconds`, can undo a delete. Suppose that A,
+//! B and C hold the key `k`, and C stops. A and B delete `k`, and later purge the tombstone. C
+//! returns, and they copy `k` from it. A message with `k` that was delayed until after the purge
+//! does the same.
+//!
+//! The invariant is that a tombstone is purged only when every *participant* has durably held it or
+//! something newer, and when the participants' earlier messages would be refused. A participant is
+//! a replica that may hold the only copy of a write. It need not be a voter.
+//!
+//! The live voter with the lowest id coordinates, and two coordinators at once do no harm. It waits
+//! while a live replica is joining, or no majority is live. It takes the tombstones older than
+//! `purge_after` for which each participant that is absent or outside the roster has given a
+//! *receipt*, a confirmation in advance. It purges each batch of them in two phases:
+//!
+//! - `Confirm`: every live voter stores the tombstones, raises its GC watermark to their greatest
+//!   stamp, and answers with its next *sequence number*. Each message with documents carries such a
+//!   number. One refusal or failure ends the purge.
+//! - `Purge`: every live voter removes the tombstones. From then on it refuses, as *stale*, a
+//!   participant's messages with a lower sequence number than that participant has given.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,7 +55,7 @@ pub(crate) struct PurgeCoordinator {
 /// The keys and versions of a batch of tombstones from one keyspace.
 type Tombstones = Vec<(Key, Version)>;
 
-/// The sequence number from which the messages of each participant reflect a batch of tombstones.
+/// For each participant, the sequence number from which its messages reflect a batch of deletes.
 type Seqnos = BTreeMap<NodeId, Seqno>;
 
 impl PurgeCoordinator {
@@ -54,7 +74,8 @@ impl PurgeCoordinator {
         }
     }
 
-    /// Logs the absent participants, unless they are the ones that were `reported` last.
+    /// Logs the absent participants outside the roster, unless they are the ones that were
+    /// `reported` last. Only the coordinator logs them.
     fn report_participants(&self, reported: &mut Vec<String>) {
         let state = self.replica.standing.state();
         let live = self.replica.standing.peers();
@@ -100,7 +121,7 @@ impl PurgeCoordinator {
         let replica = &self.replica;
         let mut is_complete = true;
         for mut tombstones in replica.documents.tombstones(keyspace, before) {
-            // The live voters can change between two batches.
+            // Only the coordinator purges, and that role can move between two batches.
             if !self.is_first() {
                 break;
             }
@@ -113,10 +134,12 @@ impl PurgeCoordinator {
             // An absent participant cannot confirm, so its receipts must cover each tombstone.
             let count = tombstones.len();
             let seqnos = self.keep_receipted(&absent, keyspace, &mut tombstones);
+            // No batch can be purged if a live replica is joining, if no majority is live, or if an
+            // absent participant has given no receipt at all.
             let (Some(voters), Some(seqnos)) = (voters, seqnos) else { return Ok(false) };
             is_complete &= tombstones.len() == count;
             if tombstones.is_empty() {
-                // Without this, a long run of such batches would starve the other tasks.
+                // Many such batches in a row would otherwise starve the other tasks.
                 yield_now().await;
                 continue;
             }
@@ -125,6 +148,7 @@ impl PurgeCoordinator {
                 // The next round retries with fresh state.
                 return Ok(false);
             }
+            // The round has used its time, and the other keyspaces must get a batch too.
             if replica.node()?.now().mono >= until {
                 break;
             }
@@ -138,9 +162,9 @@ impl PurgeCoordinator {
         voters.is_ok_and(|voters| voters.first() == Some(&self.replica.me))
     }
 
-    /// Keeps those `tombstones` of which each of the participants `absent` has given a receipt, and
-    /// returns the sequence numbers of these participants. Returns `None` if one has given no
-    /// receipt at all.
+    /// Keeps only the `tombstones` for which every participant in `absent` has given a receipt, and
+    /// returns the sequence numbers of those participants. Returns `None` if one of them has given
+    /// no receipt at all.
     fn keep_receipted(
         &self,
         absent: &[ReplicaId],
@@ -152,6 +176,7 @@ impl PurgeCoordinator {
         for participant in absent {
             let held = receipts.get(participant)?;
             tombstones.retain(|tombstone| held.contains(keyspace, tombstone));
+            // One node id can have had several storages. The greatest number covers them all.
             let seqno = seqnos.entry(participant.id).or_default();
             *seqno = held.seqno.max(*seqno);
         }
@@ -159,8 +184,8 @@ impl PurgeCoordinator {
     }
 
     /// Purges one batch in two phases: the live `voters` confirm the tombstones under the roster
-    /// and participants of `state`, and then all remove them. `seqnos` has those of the other
-    /// participants.
+    /// and participants of `state`, and then all remove them. `seqnos` has the sequence numbers of
+    /// the participants that have given receipts instead.
     async fn purge(
         &self,
         state: &SavedState,
@@ -169,13 +194,14 @@ impl PurgeCoordinator {
         tombstones: &Tombstones,
         mut seqnos: Seqnos,
     ) -> Option<()> {
+        // Each voter that confirms raises its watermark to this stamp.
         let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let replica = &self.replica;
         let summary = state.summary(Phase::Ready, replica.standing.stance());
         let me = replica.me;
 
-        // This replica confirms like every other voter: it holds the tombstones durably, and its
-        // later messages get later sequence numbers.
+        // This replica confirms like every other voter. It first compares itself with the live
+        // voters if need be (see `horizons`), and takes its sequence number last.
         let is_confirmed = horizons::reach(&self.shared, horizon).await.ok()?
             && replica.confirm(&summary, horizon).await.ok()?;
         if !is_confirmed {
@@ -195,11 +221,14 @@ impl PurgeCoordinator {
         let others = || voters.iter().copied().filter(|id| *id != me);
         let confirmed = join_all(others().map(|id| self.confirm(id, &message, state))).await;
         for (id, freshness) in others().zip(confirmed) {
+            // A voter that has not confirmed may still hold an older document, so the purge ends.
             let Freshness { seqno, generation, .. } = freshness?;
             seqnos.insert(id, seqno);
             confirmations.add(id, generation);
         }
 
+        // A voter's *generation* counts its confirmations. Saving it before the purge exposes a
+        // storage that is later restored from an earlier snapshot (PROTOCOL.md §6.5.9).
         replica.amend(|state| state.handle_confirmations(&confirmations)).await.ok()?;
         self.forget(keyspace, tombstones, &seqnos, &confirmations, others().collect()).await
     }
@@ -226,13 +255,15 @@ impl PurgeCoordinator {
         }
 
         let summary = ReplicaSummary::of(&reply.headers).ok()?;
+        // The confirmation must come from the storage that the roster lists, and not from an
+        // emptied one.
         let counts = summary.votes_in(state.roster(), id);
         if counts && reply.body.is_held { reply.body.freshness.check().ok() } else { None }
     }
 
-    /// Tells the voters `others` to remove the `tombstones`, and then removes them locally.
-    /// Returns `None` if any voter failed. An exchange later brings that voter's tombstones back
-    /// here, and they are purged again.
+    /// Runs the second phase: tells the voters `others` to remove the `tombstones`, and then
+    /// removes them locally. Returns `None` if any voter has failed to. That is harmless: an
+    /// exchange later brings that voter's tombstones back here, and they are purged again.
     async fn forget(
         &self,
         keyspace: &str,

@@ -1,7 +1,12 @@
 //! [`Cuts`]: the live replicas to which this node has no working connection (PROTOCOL.md §6.3.13).
 //!
-//! A request to such a replica fails early, so that the user's caller has time to try another
-//! member. A slow replica still answers pings, so it is never among them.
+//! Suppose that a firewall drops A's connections to B and C, while gossip still shows both as live.
+//! Each `Quorum` write on A would wait its whole `timeout` before it fails. The user's caller would
+//! have no time left to try another member.
+//!
+//! A peer is *cut off* once connections to it have failed for `CUT_AFTER`, and until one works. A
+//! request to it then waits only `CUT_WAIT` for a connection (see `selection`). A replica that is
+//! merely slow still answers pings, so it is never cut off.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,16 +33,20 @@ impl Cuts {
         let before = std::mem::take(&mut self.failing_since);
         for &(peer, reach) in sample {
             let since = match (reach, before.get(&peer)) {
+                // A working connection ends the failure.
                 (Reach::Connected, _) => continue,
-                // The dial that follows a silent connection takes seconds to fail.
+                // Any other state continues the failure, because the dial that follows a silent
+                // connection takes seconds to fail.
                 (_, Some(since)) => *since,
                 (Reach::Failed, None) => now,
+                // A dial that is slow or was never tried has not failed yet.
                 (_, None) => continue,
             };
             self.failing_since.insert(peer, since);
         }
     }
 
+    /// Returns whether `peer` is cut off.
     pub(super) fn has(&self, now: Instant, peer: NodeId) -> bool {
         self.failing_since.get(&peer).is_some_and(|since| now.since(*since) >= CUT_AFTER)
     }

@@ -1,5 +1,29 @@
 //! The three ways in which a replica departs: its node leaves, it retires, or an operator forgets
 //! it (PROTOCOL.md §6.8.4, §6.8.6).
+//!
+//! Suppose that C writes the key `k` at `None`, and leaves for good before `k` has spread. The
+//! write is lost unless C first *hands over*: it sends the voters the documents that they lack,
+//! like a decommissioned node in Cassandra. And until A and B know that C holds nothing more, their
+//! purges of tombstones must wait for it.
+//!
+//! The invariant is that a replica records its hand-over as finished only when a majority of the
+//! voters holds its documents, and each later write of it needs a `Quorum`. Until then it stays a
+//! *participant*, a replica for which purges wait. (A joining replica that may have missed a purge
+//! withholds the documents that could undo a delete.)
+//!
+//! A replica that leaves or retires takes three steps:
+//!
+//! - It hands over to one voter, and to enough voters of its own data centre to keep the
+//!   `LocalQuorum` writes there.
+//! - It sets its *intent*, so that the task `proposer` has it removed from the roster. A leaver may
+//!   stay in the roster, for example as one of exactly three voters.
+//! - It *seals* itself, so that each further write also waits for a `Quorum`. It then hands over to
+//!   a majority, saves that it has, and tells the voters.
+//!
+//! A leave goes on when a step fails or runs out of time, because the node is stopping. A
+//! retirement repeats each step until it succeeds, and fails if no other replica is left.
+//! Forgetting is for an absent replica, so it has no hand-over: the writes that only that replica
+//! holds are given up.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +45,8 @@ use crate::replica::{Failure, Replica};
 use crate::roster::changes::Intent;
 use crate::roster::replica_set::{LivePeer, ReplicaSet};
 
-/// The longest time for each of the two steps that need this node to be a member. Together they end
-/// before the node announces its leave.
+/// The longest time for each of the two steps that need this node to be a member: the first
+/// hand-over, and leaving the roster. Together they end before the node announces its leave.
 const STEP_MAX: Duration = Duration::from_millis(2_200);
 const _: () = assert!(2 * STEP_MAX.as_millis() < LEAVE_GUARD_WAIT_MAX.as_millis());
 
@@ -57,7 +81,8 @@ pub(crate) async fn on_leave(shared: &Shared, guard: WorkGuard) -> Result<(), Fa
     };
     let (is_reachable, ()) = zip(rest, or(guard.drained_last(), replica.disk.closed())).await;
 
-    // If no hand-over has succeeded, a last one is tried only for changed documents.
+    // If no hand-over has succeeded, a last one would probably only delay the shutdown. It is then
+    // tried only if the documents have changed since the previous attempt.
     if is_reachable || replica.documents.roots() != roots {
         let sealed = seal(shared);
         let has_handed_over = with_retries(shared, || hand_over_finally(shared, sealed)).await?;
@@ -79,6 +104,7 @@ where
     while !attempt().await? {
         let others =
             shared.replica.standing.replicas(|replicas| replicas.other_voters().count())?;
+        // Without a live voter, no further attempt could succeed.
         if others == 0 || runtime.now().mono >= until {
             return Ok(false);
         }
@@ -87,7 +113,8 @@ where
     Ok(true)
 }
 
-/// Has this replica removed from the roster, if that is possible in the two steps from `begun`.
+/// Asks for this replica's removal from the roster, and waits for it as long as it is possible, but
+/// at most until two `STEP_MAX` after `begun`.
 async fn leave_roster(shared: &Shared, begun: Instant) -> Result<(), Failure> {
     // A joining replica may still need this voter's documents and its vote.
     let is_unneeded = |replicas: &ReplicaSet<'_>| {
@@ -99,6 +126,8 @@ async fn leave_roster(shared: &Shared, begun: Instant) -> Result<(), Failure> {
 
     shared.set_intent(Intent::Leave);
     let wall = shared.replica.node()?.now().wall;
+    // The replica stays until no further change can come of its leave, and most live voters hold
+    // the resulting roster.
     let is_done = |replicas: &ReplicaSet<'_>| {
         if !replicas.may_yet_leave(wall) && is_roster_known(replicas) { Some(()) } else { None }
     };
@@ -106,15 +135,16 @@ async fn leave_roster(shared: &Shared, begun: Instant) -> Result<(), Failure> {
 }
 
 /// Sends the local documents to all live voters concurrently. Returns `true` as soon as `needed`
-/// voters have all from before `asked`, and the local data centre has the copies that
-/// [`ReplicaSet::local_recipients`] names.
+/// voters hold every document from before `asked`, and the local data centre has the copies that
+/// [`ReplicaSet::local_recipients`] names. Returns `false` if too few exchanges succeed.
 async fn hand_over(shared: &Shared, asked: Tick, mut needed: usize) -> Result<bool, Failure> {
     let (voters, (local, mut lacking)) = shared.replica.standing.replicas(|replicas| {
         (Vec::from_iter(replicas.other_voters()), replicas.local_recipients())
     })?;
 
     let push = |peer| async move {
-        // An exchange that resumes an earlier one can miss the writes since then.
+        // An exchange that resumes one from before `asked` can miss later writes, so it is
+        // repeated.
         while Exchange::run(shared, peer, ExchangeGoal::HandOver).await? < asked {}
         Ok::<_, Status>(peer)
     };
@@ -163,9 +193,13 @@ async fn hand_over_finally(shared: &Shared, asked: Tick) -> Result<bool, Failure
         let now = replica.node()?.now().wall;
         let intent = shared.intent();
         let noted = replica.amend(|state| {
-            // A later write must not make a new replica a participant again.
+            // A replica that has never written or voted begins its first session here, so that the
+            // hand-over ends it. A later write would otherwise begin one, for which purges would
+            // wait.
             state.begin_first_session(now);
-            // A replica withholds its old documents until it learns that it is intact.
+            // A joining replica withholds its documents up to the GC watermark, unless it is
+            // *intact*: it has missed no purge. If it has learned that only during this hand-over,
+            // it must send again.
             let has_sent_all = before.is_intact() || !state.is_intact();
             if has_sent_all {
                 state.note_hand_over(Timestamp::at(now), intent);
@@ -254,6 +288,7 @@ where
     Ok(())
 }
 
+/// Returns whether no other replica is live, and no absent voter can return.
 fn is_last(replicas: &ReplicaSet<'_>) -> bool {
     replicas.peers.is_empty() && replicas.missing().into_iter().all(|id| replicas.is_gone(id))
 }
@@ -266,7 +301,8 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
     // A replica that has just started may not know yet which voters are live.
     shared.discovery.ask().await?;
 
-    // A repeated call must not void the comparisons that the first one has begun.
+    // A new command makes the voters compare again before they accept the removal. A repeated call
+    // is not counted, because it would void the comparisons that the first one has begun.
     if replica.standing.replicas(|replicas| !replicas.is_live(id) && !replicas.is_gone(id))? {
         shared.note_command();
     }
@@ -274,10 +310,11 @@ pub(crate) async fn forget(shared: Arc<Shared>, id: NodeId) -> Result<(), Forget
     let own = replica.clone();
     replica.to_the_end(async move { mark_forgotten(&own, id).await }).await??;
 
+    // With too few live voters the removal cannot happen now, so the call only leaves its mark.
     if replica.standing.replicas(|replicas| replicas.may_change_soon())? {
         let outcome = |replicas: &ReplicaSet<'_>| removal_outcome(replicas, id);
         shared.wait_for(Instant::FAR_FUTURE, outcome).await?.unwrap_or(Err(ForgetError::Closed))?;
-        // Another voter may have known of a later session.
+        // The ballot may have brought the record of a later session of `id`, which must end too.
         replica.amend(|state| state.deregister_node(id)).await?;
     }
 

@@ -1,5 +1,19 @@
 //! [`StoreDiscovery`]: a newly started replica asks every member whether it runs a store, because
 //! gossip may not have delivered that metadata yet (PROTOCOL.md §6.3.8).
+//!
+//! Suppose that A starts with an empty storage, and its settings let it found a store alone. It
+//! sees the members B and C, but not yet the metadata that marks them as replicas. A would take
+//! itself for the only replica: it would report their keys as missing, and found a second store at
+//! its first write.
+//!
+//! The invariant is that during the *startup period*, its first `timeout`, a replica without a
+//! roster asks the members that it sees before it founds a store, or plans an operation at `All` or
+//! a quorum level.
+//!
+//! So the replica *hails* each member that has not *reported*: it sends its ledger, its record of
+//! replicas and purges, and expects the member's in return. If the member answers as a replica, the
+//! local one waits until gossip says so too, because all other decisions go by gossip. After the
+//! startup period no member is asked, so a silent one cannot block the store.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,8 +31,8 @@ use crate::replica::{Failure, Replica, members};
 /// The polling interval at which a newly started replica checks whether it knows enough members.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// How often a replica is asked whether it still runs, while its metadata has not arrived. That
-/// never arrives if its store closes first.
+/// How often a replica that has answered is asked again while its metadata has not arrived. The
+/// metadata never arrives if that replica's store closes first.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct StoreDiscovery {
@@ -48,7 +62,8 @@ impl StoreDiscovery {
         }
     }
 
-    /// Records that `member` has called as a replica, so its new metadata is on the way.
+    /// Records that `member` has called the store's service. It may have opened a store since it
+    /// answered that it has none, so the next round asks it again.
     pub(crate) fn note_call_of(&self, member: NodeId) {
         lock(&self.without_store).remove(&member);
     }
@@ -95,6 +110,7 @@ impl StoreDiscovery {
     /// every live replica has reported, or the startup period has ended.
     pub(crate) fn is_settled(&self) -> Result<bool, Failure> {
         let node = self.replica.node()?;
+        // A node that is the only live member has no other to ask.
         let has_asked = self.has_asked.load(Ordering::Acquire) || node.members().live() == 1;
         let is_overdue = node.now().mono >= self.until;
         Ok(is_overdue || (has_asked && self.replica.standing.has_heard_all(&node)))
@@ -135,6 +151,7 @@ impl StoreDiscovery {
 
             if now >= ask_again {
                 let answer = peers::hail(&self.replica, member.id, self.until).await;
+                // The member has closed its store, so its metadata will never say that it has one.
                 if answer.is_err_and(|status| status.code == Code::UnknownService) {
                     return Ok(());
                 }

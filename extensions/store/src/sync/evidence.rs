@@ -1,5 +1,18 @@
 //! [`Evidence`]: the finished comparisons with voters, and whether they began after a roster change
 //! was asked for (PROTOCOL.md §6.8.3).
+//!
+//! A *comparison* is a complete anti-entropy exchange. It brings the writes that the peer held when
+//! it began, but perhaps no later ones. Suppose that A compares itself with B. Then B and C store
+//! the key `k` at `Quorum`, while A lags. C dies and is forgotten. If the old comparison counted, A
+//! would accept C's removal without `k`. When B is forgotten next, the only voter lacks `k`.
+//!
+//! The invariant is that a comparison counts for a change only if it ran under the present roster,
+//! and began after the change's *request* first arrived here.
+//!
+//! A request is a random id that all of a proposer's ballots for one change share. A local counter,
+//! the `Tick`, orders the arrivals of requests and the starts of comparisons, so no clock is
+//! involved. A newer roster discards both. Nothing is saved, so a replica compares again after a
+//! restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,11 +76,13 @@ impl Evidence {
     /// Records a ballot for the request `id`, and returns when that request first arrived.
     pub(crate) fn note_request(&mut self, roster: RosterId, from: NodeId, id: RequestId) -> Tick {
         let now = self.tick();
+        // The ballot is for an outdated roster, under which no comparison counts.
         if !self.advance_to(roster) {
             return now;
         }
 
         let known = self.requests.entry(from).or_insert((id, now));
+        // A further ballot of the same request keeps the first arrival. A new request replaces it.
         if known.0 != id {
             *known = (id, now);
         }
@@ -91,7 +106,8 @@ impl Evidence {
         fresh.map(|(id, _)| *id).collect()
     }
 
-    /// Starts anew if `roster` is newer. Returns whether it is the latest roster.
+    /// Discards all records if `roster` is newer than theirs. Returns whether it is the latest
+    /// roster.
     fn advance_to(&mut self, roster: RosterId) -> bool {
         if roster > self.roster {
             *self = Self { now: self.now, roster, ..Self::default() };

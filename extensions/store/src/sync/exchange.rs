@@ -1,5 +1,27 @@
 //! An anti-entropy exchange: compares the local replica with one peer, and transfers only the
 //! differences (PROTOCOL.md §6.4).
+//!
+//! Suppose that A and B store the key `k` while C is down. Only an exchange is sure to bring `k` to
+//! C. But copying every difference is wrong too. Suppose that C holds `k` and is forgotten, and A
+//! and B then delete `k` and purge the tombstone. If C returns after all, its document is a
+//! *zombie*: sending it would undo the delete.
+//!
+//! The module keeps two invariants. An exchange counts as a *comparison*, on which votes and
+//! readiness rely, only if the local replica has had every document that a voter held at the
+//! exchange's start. And a joining replica that may have missed a purge pushes no document up to
+//! the peer's *GC watermark*, the stamp up to which tombstones may have been purged. Only its
+//! *unsettled* writes are exempt: those that it took itself and has neither handed over nor given
+//! up.
+//!
+//! An exchange begins with the roots of the Merkle trees, one for each keyspace. It then *walks*
+//! the keyspaces: it descends where the hash sums differ, and fetches the peer's newer documents.
+//! The local documents that the peer lacks are the *surplus*, and `Surplus::choose` decides whether
+//! to send them. An interrupted walk is resumed by the next exchange, which then counts from the
+//! first one's start.
+//!
+//! A joining replica that is in the roster first makes an extra walk with a voter, in which it
+//! drops its surplus up to that voter's watermark (§6.5.6). It skips that walk if it is *intact*,
+//! which means that every purge since it began to vote has waited for it.
 
 mod bootstrap;
 mod transfer;
@@ -52,6 +74,7 @@ pub(crate) struct Exchange<'a> {
     transfer: ExchangeClient<'a>,
     peer: NodeId,
     params: ExchangeParams,
+    /// The start of the exchange, in the order of the replica's events.
     begun: Tick,
     /// The wall time of `begun`.
     began_at: Timestamp,
@@ -79,10 +102,11 @@ struct ExchangeParams {
 enum Surplus {
     /// Do not send the documents. A peer that is catching up fetches them itself from one replica.
     Kept,
-    /// Send the documents stamped after this timestamp.
+    /// Send the documents stamped after this timestamp, and the unsettled writes.
     Sent(Timestamp),
-    /// Drop the local documents stamped at or before this timestamp. The local replica is joining,
-    /// and they may have been deleted and purged in its absence.
+    /// Drop the documents stamped at or before this timestamp, except tombstones and unsettled
+    /// writes. The local replica is joining, and they may have been deleted and purged in its
+    /// absence.
     Dropped(Timestamp),
 }
 
@@ -95,7 +119,8 @@ impl Surplus {
         summary: ReplicaSummary,
         watermark: Timestamp,
     ) -> Self {
-        // An intact replica has missed no purge, so its documents cannot revive a deleted key.
+        // The replica has lost its vote but has missed no purge, so its documents cannot revive a
+        // deleted key.
         if state.is_intact() {
             return Self::Sent(Timestamp::default());
         }
@@ -110,6 +135,7 @@ impl Surplus {
         if state.join.is_joining {
             return Self::Sent(watermark);
         }
+        // Every purge waits for a voter, so it sends everything.
         Self::Sent(Timestamp::default())
     }
 }
@@ -153,7 +179,7 @@ impl Differences {
 impl<'a> Exchange<'a> {
     /// Runs one exchange with `peer`: compares all keyspaces, and transfers the differences as
     /// `purpose` and the two replicas' phases allow. Returns the tick after which writes may have
-    /// been missed. That precedes the call if an interrupted exchange was resumed.
+    /// been missed. That tick is from before the call if an interrupted exchange was resumed.
     pub(crate) async fn run(
         shared: &'a Shared,
         peer: NodeId,
@@ -180,14 +206,18 @@ impl<'a> Exchange<'a> {
         let _only_one = if is_behind { Some(shared.catching_up.lock().await) } else { None };
 
         let state = replica.standing.state();
+        // The peer counts as a voter only under the local roster, and if it knows of no purge that
+        // it has missed.
         let is_voter = summary.counts_in(state.roster(), peer) && theirs.has_latest_generation;
+        // Only the copies on voters count for a hand-over.
         if is_handing_over && !summary.votes_in(state.roster(), peer) {
             return Err(Status::new(Code::AppError, EMPTIED));
         }
         if summary.is_joining()
             && replica.standing.replicas(|replicas| !replicas.voting().is_empty())?
         {
-            // A joining peer fetches and sends documents in the exchanges that it starts itself.
+            // A joining peer fetches and sends documents in the exchanges that it starts itself
+            // with a live voter.
             return Ok(begun);
         }
 
@@ -200,6 +230,7 @@ impl<'a> Exchange<'a> {
         let lost = AtomicUsize::new(0);
         let mut exchange = Self { shared, replica, transfer, peer, params, begun, began_at, lost };
 
+        // Only a voter's documents show which keys were deleted, so only a voter serves for this.
         if is_voter && is_behind && shared.readiness.must_drop_zombies(&state) {
             exchange.drop_zombies(&state, &theirs, &roots).await?;
         }
@@ -210,7 +241,8 @@ impl<'a> Exchange<'a> {
         // A hand-over fetches nothing, so it does not show that this replica has caught up.
         if is_voter && !is_handing_over {
             exchange.note_complete(&state, began_at);
-            // A resumed walk may have missed the documents that `theirs` is about.
+            // The peer's ledger `theirs` describes its documents at the start of this exchange. A
+            // resumed walk may have missed some of those.
             if begun == exchange.begun && state.join.is_joining {
                 exchange.inherit_missed(&state, &theirs).await?;
             }
@@ -221,9 +253,10 @@ impl<'a> Exchange<'a> {
         Ok(begun)
     }
 
-    /// Lets purges go on without this exchange, if a sick peer answers but it fails once more
-    /// (PROTOCOL.md §6.5.9).
+    /// Records that a sick peer, whose exchanges keep failing, has answered and failed once more.
+    /// Purges then go on without this exchange (PROTOCOL.md §6.5.9).
     fn note_failure(&self, status: &Status) {
+        // An exchange that only needs more time can still finish, so purges keep waiting for it.
         let is_slow = status.code == Code::DeadlineExceeded || is_unfinished(status);
         if !is_slow && self.shared.sick_peers().contains(&self.peer) {
             lock(&self.shared.setbacks).note_refusal(self.peer, self.began_at);
@@ -240,7 +273,9 @@ impl<'a> Exchange<'a> {
         standing.compared_at().insert(peer, began_at);
     }
 
-    /// Saves what the peer knows of the absent voters, unless the roster has changed meanwhile.
+    /// Saves the peer's records of the purges that the absent voters have confirmed or missed,
+    /// unless the roster has changed meanwhile. The local replica can then recognise a restored
+    /// storage of theirs.
     async fn inherit_missed(
         &self,
         before: &SavedState,
@@ -256,9 +291,13 @@ impl<'a> Exchange<'a> {
         inherited.await
     }
 
-    /// Cleans up after missed purges: adopts the peer's watermark, up to which tombstones may have
-    /// been purged. Drops the local documents up to that watermark that the peer lacks or holds in
-    /// an older version, except tombstones and unsettled writes (PROTOCOL.md §6.5.6).
+    /// Cleans up after missed purges: adopts the peer's watermark, and drops the local documents up
+    /// to it that the peer lacks or holds in an older version. Tombstones and unsettled writes stay
+    /// (PROTOCOL.md §6.5.6).
+    ///
+    /// A *generation* is a counter for each replica that rises with the purges. An *old copy* is a
+    /// storage that was restored from before a purge, and so shows a lower generation than its
+    /// peers have saved (§6.5.9).
     async fn drop_zombies(
         &mut self,
         state: &SavedState,
@@ -267,28 +306,35 @@ impl<'a> Exchange<'a> {
     ) -> Result<(), Status> {
         let replica = self.replica;
 
-        // The peer may have missed the same purges as this replica. It then reports fewer of them
-        // than most voters, so a later exchange must drop the zombies.
+        // The peer may have missed the same purges as this replica. It then reports a lower
+        // generation for this replica than most voters do, and a later exchange must drop the
+        // zombies.
         let agreed = replica.standing.replicas(|replicas| replicas.own_missed_purges())?;
         let missed = theirs.missed(replica.me);
         if agreed.generation > missed.generation.max(state.ledger.generation) {
-            // The other voters' ledgers may instead be from before this replica was added, so fetch
-            // them again.
+            // The peer may also be right, and the other voters' ledgers may be from before this
+            // replica was added. They are fetched again, because they would otherwise block each
+            // exchange.
             let until = replica.node()?.now().mono + replica.config.timeout;
             let others = replica.standing.peers();
             join_all(others.into_iter().map(|id| peers::hail(replica, id, until))).await;
             return Ok(());
         }
 
-        // An old copy has stayed in the roster, so it loses no write that the peer has never had.
+        // An old copy has stayed in the roster, so it must keep the writes that never reached the
+        // peer. It drops only up to the peer's *horizon* for it, the stamp up to which the peer has
+        // had its documents.
         let is_old_copy = !state.ledger.has_latest_generation() && state.is_accused_by(theirs);
         let horizon = if is_old_copy { missed.horizon } else { theirs.watermark };
 
         replica.raise_watermark(theirs.watermark).await?;
+        // There are no zombies if nothing was purged, or if every purge has waited for this
+        // replica.
         if horizon > Timestamp::default() && !replica.standing.state().is_intact() {
             // This walk drops the surplus. The caller's walk then uses the original parameters.
             let surplus = replace(&mut self.params.surplus, Surplus::Dropped(horizon));
             let walked = self.keyspaces(roots).await;
+            // An old copy drops only documents that the peer has had, so it loses no write.
             if !is_old_copy {
                 self.report_loss();
             }
@@ -297,8 +343,8 @@ impl<'a> Exchange<'a> {
         }
 
         let generation = state.ledger.own.generation;
-        // An old copy saves this only when it votes, so that it still knows what it is if it
-        // restarts before.
+        // Saving the generation ends the cleanup. An old copy saves it only when it votes, so that
+        // it still knows that it is an old copy if it restarts before then.
         if !is_old_copy {
             replica
                 .amend(|state| state.ledger.generation = state.ledger.generation.max(generation))
@@ -409,6 +455,7 @@ impl<'a> Exchange<'a> {
             && self.replica.standing.is_joining()
             && self.params.phase != Phase::Joining;
         let ours = self.replica.documents.index(name, |index| index.sum(Range::ALL).sum);
+        // There is nothing to copy if the keyspace is empty at the peer, or already equal.
         may_copy && theirs != 0 && theirs != ours
     }
 
@@ -468,6 +515,8 @@ impl<'a> Exchange<'a> {
         differences: &mut Differences,
     ) -> Result<(), Status> {
         let ours = self.replica.documents.index(name, |index| index.sum(range));
+        // Equal sums mean equal entries. But a sum of 0 stands for an empty range, and local
+        // entries can add up to 0 by chance.
         if ours.sum == theirs && (theirs != 0 || ours.count == 0) {
             return Ok(());
         }
@@ -476,6 +525,7 @@ impl<'a> Exchange<'a> {
             // The peer has nothing in this range, so it lacks every local entry.
             return self.missing(name, range, &BTreeMap::new(), differences).await;
         }
+        // The local replica has nothing in this range, so a finer comparison would save nothing.
         if ours.count == 0 {
             if self.params.fetches {
                 differences.fetch.push(range);
@@ -483,6 +533,7 @@ impl<'a> Exchange<'a> {
             return self.move_some(name, differences).await;
         }
 
+        // Both sides have entries here, and some of them may be equal.
         differences.compare.push(range);
         Ok(())
     }
@@ -533,6 +584,7 @@ impl<'a> Exchange<'a> {
         theirs: &BTreeMap<u64, Vec<Version>>,
         differences: &mut Differences,
     ) -> Result<(), Status> {
+        // The surplus is neither sent nor dropped, so it need not be listed.
         if self.params.surplus == Surplus::Kept {
             return Ok(());
         }
@@ -577,7 +629,8 @@ impl<'a> Exchange<'a> {
             self.transfer.fetch(name, ranges).await?;
         }
 
-        // The watermark does not apply to own writes that were never handed over.
+        // The watermark does not apply to the replica's own unsettled writes, because this may be
+        // their only copy.
         let state = self.replica.standing.state();
         let is_unsettled =
             |entry: &Entry| state.participants().is_unsettled(state.own_id(), entry.version);

@@ -1,5 +1,25 @@
 //! [`Exchanger`]: decides when, and with which peer, a replica runs an anti-entropy exchange
 //! (PROTOCOL.md §6.4.3).
+//!
+//! Suppose that C is cut off for a minute, and misses the writes of A and B. The store keeps no
+//! hints for it, so exchanges must repair it, and soon. But if every replica of a large store began
+//! one with C at once, each would send it the same documents.
+//!
+//! The invariant is that at most `EXCHANGES_MAX` of these exchanges run at once, each with another
+//! peer, and that requested ones cannot starve the periodic one.
+//!
+//! An exchange begins for one of two reasons:
+//!
+//! - It is *periodic*: about every `exchange_interval`, with a random peer. This repairs in the end
+//!   whatever all other mechanisms have missed.
+//! - It is *requested*, and begins after a short random delay. This task requests one with every
+//!   replica at the start. When a peer joins, returns or changes its advertisement, about two of
+//!   the ready replicas request one, and all that are not ready. Other modules request theirs
+//!   through `Spread`.
+//!
+//! An exchange that is merely unfinished is requested again at once. After any other failure the
+//! peer gets a pause (see `setbacks`), and the exchange is repeated only if it is requested again
+//! or drawn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -169,14 +189,16 @@ impl Exchanger {
         lock(&self.running).len() < EXCHANGES_MAX
     }
 
-    /// Returns the peers with which no exchange may start now: one is running, or has just failed.
-    /// While the local replica catches up, peers in other data centres are included as long as an
-    /// exchange with a healthy nearby voter is running or requested (PROTOCOL.md §6.4.6).
+    /// Returns the peers with which no exchange may start now, because one is running or has just
+    /// failed. While the local replica catches up, it also holds back the peers in other data
+    /// centres, as long as an exchange with a healthy local voter is running or requested
+    /// (PROTOCOL.md §6.4.6).
     fn held_back(&self) -> BTreeSet<NodeId> {
         let replica = &self.shared.replica;
         let now = replica.runtime().now().mono;
         let mut held = lock(&self.running).clone();
         held.extend(lock(&self.shared.setbacks).paused(now));
+        // A ready replica lacks few documents, so the distance of its peer does not matter.
         if replica.standing.summary().phase == Phase::Ready {
             return held;
         }
@@ -186,6 +208,8 @@ impl Exchanger {
             let is_near = |peer: &LivePeer<'_>| peer.data_center == replicas.data_center;
             let is_busy = |id| held.contains(&id) || self.shared.spread.is_requested(id);
             let mut healthy = replicas.voting_peers().filter(|peer| !sick.contains(&peer.id));
+            // No local voter is about to supply the documents, so they must come from another data
+            // centre.
             if !healthy.any(|peer| is_near(peer) && is_busy(peer.id)) {
                 return Vec::new();
             }
@@ -238,7 +262,9 @@ impl Exchanger {
             Event::Died(member) | Event::Left(member) => {
                 self.advertised.remove(&member.id);
             }
+            // The lost events may have said that any replica has joined or returned.
             Event::Lost(_) => self.request_all_exchanges(),
+            // Users' messages do not change the replicas, so they wake no task.
             Event::Message { .. } | Event::Broadcast { .. } => {
                 return self.shared.replica.node().map(drop);
             }
@@ -249,7 +275,8 @@ impl Exchanger {
         self.shared.replica.node().map(drop)
     }
 
-    /// Records the advertisement of `member`. Returns whether it is a replica's, and new.
+    /// Records the advertisement of `member`. Returns whether it is a replica whose advertisement
+    /// is new or has changed.
     fn note_advertisement(&mut self, member: &Member) -> bool {
         let before = self.advertised.remove(&member.id);
         let Some(now) = Advertisement::of(member) else { return false };
@@ -264,11 +291,13 @@ impl Exchanger {
     fn maybe_request_exchange(&mut self, peer: NodeId) {
         let standing = &self.shared.replica.standing;
         let others = standing.peers().len().max(1);
+        // A replica that is not ready always asks, because it may need this peer to catch up.
         if !standing.is_ready() || self.rng.index(others) < 2 {
             self.shared.spread.request_exchange(peer);
         }
     }
 
+    /// Returns a random live peer that is not in `running`.
     fn draw(&mut self, running: &BTreeSet<NodeId>) -> Option<NodeId> {
         let mut peers = self.shared.replica.standing.peers();
         peers.retain(|peer| !running.contains(peer));
@@ -311,8 +340,8 @@ impl ExchangeGuard {
 
         shared.replica.counters().exchanges_failed += 1;
         if is_unfinished(&status) {
-            // The exchange has reached a time limit, or the peer has lost its vote or its storage,
-            // or does not know this replica yet. None of these needs a pause.
+            // The exchange has reached one of its limits, or the peer has lost its vote or its
+            // storage, or does not know this replica yet. None of these needs a pause.
             lock(&shared.setbacks).clear(self.peer);
             shared.spread.request_exchange(self.peer);
             return;

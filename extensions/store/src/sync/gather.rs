@@ -1,5 +1,21 @@
 //! [`gather`]: asks replicas until a consistency level is met, and asks additional ones when some
 //! fail or are slow (PROTOCOL.md §6.3.9, §6.3.14).
+//!
+//! Suppose that A writes at `Quorum`, and needs one of B and C. It asks B, whose disk hangs. The
+//! write would fail after its `timeout`, although C could have answered at once. Asking all
+//! replicas each time would avoid that, but at the price of needless requests.
+//!
+//! The invariant is that no replica is asked twice, and that the level is met only if each *group*
+//! has its own number of successful answers. A group is all replicas, or those of one data centre.
+//!
+//! So `gather` first asks only as many replicas as are needed. It replaces a failed request at
+//! once. Each time the 99th percentile of recent response times passes, it sends a *backup request*
+//! for each answer that is still missing, like Cassandra's speculative retry. Earlier requests stay
+//! open meanwhile.
+//!
+//! If local answers alone meet the level of a write, `gather` waits a little longer for a replica
+//! in another data centre, so that the write survives the loss of the local one. The write succeeds
+//! even if that answer does not come.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
@@ -37,8 +53,8 @@ impl Quota {
 pub(crate) struct Waits {
     /// The delay before a backup request.
     pub(crate) backup: Duration,
-    /// The replicas in other data centres, of which one should be among the answers. Each has the
-    /// time for which its answer is awaited although the level is met.
+    /// The replicas in other data centres, of which one should be among the answers. Each comes
+    /// with the time after its request for which its answer is awaited, even if the level is met.
     pub(crate) remote: Vec<(NodeId, Duration)>,
     /// The replicas in other data centres that would answer too late.
     pub(crate) lagging: Vec<NodeId>,
@@ -104,6 +120,7 @@ where
             return self.begin(group, count);
         }
 
+        // A cut link silences all replicas behind it, so each data centre gets `count` requests.
         let members = self.local.members();
         let mut counts = BTreeMap::new();
         let mut is_among_next_of_dc = |node| {
@@ -227,6 +244,8 @@ where
     poll_fn(|cx| {
         loop {
             gathering.poll(cx);
+            // The level is met, or no request is left that could meet it, or the caller needs a new
+            // plan.
             if gathering.missing_in_all() == 0 || gathering.open.is_empty() || is_void() {
                 return Poll::Ready(());
             }

@@ -1,5 +1,17 @@
 //! [`Greetings`]: before a joining replica asks to be added to the roster, it finds out which
 //! voters of its data centre answer (PROTOCOL.md §6.8.5).
+//!
+//! Suppose that A, B and C are the voters, and C dies. Its successor D copies the documents while
+//! the membership still shows C as live. If D were added now, a quorum would be three of four, and
+//! one more failure would stop it. Had D waited until C was declared dead, it would have removed C
+//! first.
+//!
+//! The invariant is that a replica proposes its addition only if the local voters that answer it
+//! now are enough to let it vote, and no silent one may be dead without the membership showing it.
+//!
+//! So the replica *greets* each live voter of its data centre: it sends its roster and awaits an
+//! answer. It waits for a silent voter for twice the node's `pause_forgiven`. By then a dead voter
+//! is no longer listed as live.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +28,7 @@ use crate::roster::replica_set::ReplicaSet;
 
 #[derive(Default)]
 pub(super) struct Greetings {
-    /// The time of the first greeting that each voter has not answered.
+    /// For each silent voter, the time of the first greeting that it has not answered.
     silent_since: BTreeMap<NodeId, Instant>,
 }
 
@@ -30,6 +42,7 @@ impl Greetings {
         let replica = &shared.replica;
         let now = replica.runtime().now().mono;
         let silence_max = replica.node()?.pause_forgiven().saturating_mul(2);
+        // These are the voters that have not answered this round of greetings yet.
         let mut lacking = replica.standing.replicas(local_voters)?;
         self.silent_since.retain(|id, _| lacking.contains(id));
 
@@ -45,12 +58,15 @@ impl Greetings {
             let may_be_dead =
                 self.silent_since.values().any(|since| now.since(*since) < silence_max);
             if !may_be_dead && shared.readiness.could_vote_without(&lacking)? {
+                // The mark lists the present local voters. It can let the replica vote even if one
+                // of them gets sick after the addition (see `roster::vetting`).
                 if let Some(mark) = replica.standing.replicas(|replicas| replicas.vetting_mark())? {
                     replica.standing.save_vetting(mark).await?;
                 }
                 return Ok(true);
             }
 
+            // All greetings have ended, and their answers are not enough.
             let Some((id, answer)) = greetings.next().await else { return Ok(false) };
             let Err(status) = answer else {
                 lacking.remove(&id);
@@ -62,7 +78,8 @@ impl Greetings {
             if matches!(status.code, Code::AppError | Code::PermissionDenied) {
                 self.silent_since.remove(&id);
             }
-            // If that exchange fails too, the replica's condition names the voter.
+            // An exchange tests the voter further. If it fails too, the replica reports that it
+            // waits for this voter.
             shared.spread.request_exchange(id);
         }
     }

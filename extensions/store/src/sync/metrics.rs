@@ -1,4 +1,8 @@
-//! Copies what a replica holds and has counted into the metrics of its node.
+//! Exports a replica's counters and gauges as metrics of its node.
+//!
+//! A task copies the values each second, so a metric can lag by that long. When the store closes,
+//! the gauges drop to 0. The age of the oldest tombstone is computed here too, and `collector` and
+//! `horizons` use it to see that a purge is overdue or near.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +94,8 @@ impl Replica {
         Duration::from_nanos(now.as_nanos().saturating_sub(stamp.wall().as_nanos()))
     }
 
-    /// Returns the time since the last moment at which a healthy store purges its oldest tombstone.
+    /// Returns how long the purge of the oldest tombstone is overdue, or zero. A healthy store
+    /// purges a tombstone within `purge_after` plus one `purge_interval`.
     pub(crate) fn purge_overdue(&self) -> Duration {
         let due = self.config.purge_after.saturating_add(self.config.purge_interval);
         self.tombstone_age().saturating_sub(due)

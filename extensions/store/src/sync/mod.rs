@@ -1,5 +1,19 @@
-//! The protocols between replicas: serving requests, replicating writes, comparing contents,
-//! purging tombstones and agreeing on the roster.
+//! The protocols between replicas. These modules send the messages and run the tasks. Most of the
+//! rules that they apply are functions of `roster`.
+//!
+//! - A read or write: `selection` plans which replicas to ask, with the help of `nearest`, `cuts`
+//!   and `misses`. `gather` collects the answers, and `spread` sends a write to the remaining
+//!   replicas. `clock_refresh` runs before a write is refused for a wrong clock.
+//! - Anti-entropy: `exchanger` schedules the exchanges, `exchange` runs one, and `setbacks` records
+//!   the failed ones.
+//! - Changes of the roster: `proposer` and `acceptor` run Paxos, and `evidence` records the
+//!   comparisons that an acceptor needs.
+//! - A replica's life: `discovery` finds the other replicas, `greetings` and `readiness` decide
+//!   when the replica may join and vote, and `departure` takes it out again.
+//! - Purges of tombstones: `coordinator` runs them, `collector` collects confirmations in advance,
+//!   and `horizons` requests the exchanges that must come first.
+//! - Plumbing: `service` answers peers, `peers` calls them, `shared` has the common state, `upkeep`
+//!   reacts to its changes, and `metrics` exports it.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 

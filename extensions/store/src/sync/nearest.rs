@@ -1,5 +1,9 @@
 //! The distances of replicas: the order in which they are asked, and the time that an answer takes
 //! (PROTOCOL.md §6.3.1, §6.3.14).
+//!
+//! Like Cassandra's snitch, this module puts the local data centre first, and the others in the
+//! order of their measured round trips. It affects which replicas are asked first and how long an
+//! optional answer is awaited, but never how many answers a level needs.
 
 use std::time::Duration;
 
@@ -8,8 +12,8 @@ use chinwag::select::Topology;
 
 use crate::replica::Replica;
 
-/// The round trips that an answer may take. They cover a round trip that has grown since it was
-/// measured, or a new connection.
+/// The number of round trips that an answer may take. It allows for a round trip that has grown
+/// since it was measured, or for a new connection.
 const ROUND_TRIPS_MAX: u32 = 4;
 
 /// The round trip that is assumed until one is measured: that between two continents.

@@ -1,5 +1,16 @@
-//! Client-side helpers for calling other replicas, and for exchanging ledgers and rosters with
-//! them.
+//! The calls by which a replica keeps its view of the store equal to a peer's.
+//!
+//! Suppose that C was cut off while A and B added a voter. C still holds the old roster, so neither
+//! side counts the other's answers for a quorum. The calls of this module repair that:
+//!
+//! - To *greet* a peer is to send it the local roster (`Agree`). Both sides adopt the newer one. If
+//!   their lists of purge participants differ, both also merge them. A Paxos message is a greeting
+//!   with a motion attached, so the lists are merged before a vote counts (PROTOCOL.md §6.10.2).
+//! - To *hail* a peer is to swap *ledgers* with it (`Roots`), the saved records of the GC watermark
+//!   and of departed replicas. A greeting follows if the rosters or the lists differ.
+//!
+//! Both sides notice a difference by the *summary*, a header with the sender's phase, its storage
+//! id, its roster's id and a hash of its list of participants (§6.8.2).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +43,9 @@ pub(crate) fn client(node: &Node, peer: NodeId, until: Instant) -> Client<StoreS
     node.client(peer).without_timeout().until(until)
 }
 
-/// Sends `message` to a replica, with `summary` (the local phase and roster id) in a header. The
-/// summary must have been taken before the message's documents were read.
+/// Sends `message` to a replica, with the local `summary` in a header. The summary must have been
+/// taken before the message's documents were read, because the receiver decides by it whether they
+/// may be from before a purge.
 pub(crate) async fn send<M>(
     client: &Client<StoreService>,
     message: &M,
@@ -70,27 +82,28 @@ where
             return result;
         }
 
+        // The program may have dropped the metadata entry by which the peer knows a replica.
         replica.standing.keep_advertised();
         let sleep = replica.node()?.sleep(AGAIN_AFTER);
         sleep.await;
     }
 }
 
-/// Exchanges ledgers (records of replicas and purges) with `peer`, by the deadline `until`. If
-/// their rosters differ, both adopt the newer one.
+/// Swaps ledgers with `peer` by the deadline `until`, and greets it if their rosters or lists of
+/// participants differ.
 pub(crate) async fn hail(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
     // Keep only the client, so that waiting for the reply does not keep the node alive.
     let client = client(&replica.node()?, peer, until);
     let (_, _, summary) = until_admitted(replica, || ask_roots(replica, &client)).await?;
+    // Both hold the same roster and participants, so a greeting would change nothing.
     if replica.standing.state().agrees(&summary) {
         return Ok(());
     }
     greet(replica, peer, until).await
 }
 
-/// Sends the local ledger (record of replicas and purges) to a peer in a `Roots` request, and
-/// records the peer's ledger. Returns the reply with the peer's root hashes, the validated ledger,
-/// and the peer's summary (its phase and roster id).
+/// Sends the local ledger to a peer in a `Roots` request, and records the peer's ledger. Returns
+/// the reply with the roots of the peer's Merkle trees, its validated ledger, and its summary.
 pub(crate) async fn ask_roots(
     replica: &Replica,
     client: &Client<StoreService>,
@@ -111,7 +124,8 @@ pub(crate) async fn ask_roots(
     Ok((reply, ledger, summary))
 }
 
-/// Exchanges rosters with `peer`, so that both adopt the newer one. `until` is the deadline.
+/// Greets `peer` by the deadline `until`, so that both adopt the newer roster and merge their lists
+/// of participants.
 pub(crate) async fn greet(replica: &Replica, peer: NodeId, until: Instant) -> Result<(), Status> {
     let greeting = (&Motion::Greet, RequestId::default());
     agree(replica, peer, replica.standing.state().roster(), greeting, until).await.map(drop)
@@ -148,8 +162,9 @@ pub(crate) async fn agree(
     replica.standing.hear(peer, latest, None)?;
 
     if replica.standing.is_joining() && !reply.body.away.is_empty() {
-        // Adopt the peer's earlier absence times. If each deployment uses new ids, no replica might
-        // otherwise live long enough to remove a dead voter.
+        // A joining replica takes over the times since which the peer has seen voters absent, if
+        // they are earlier. If each deployment uses new ids, no replica might otherwise live long
+        // enough to remove a dead voter.
         let away = reply.body.away.iter().take(ROSTER_MAX);
         let away: Vec<(NodeId, WallTime)> = away
             .map(|absentee| (NodeId::new(absentee.0.to_native()), absentee.1.reading()))

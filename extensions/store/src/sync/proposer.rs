@@ -1,5 +1,24 @@
 //! [`Proposer`]: creates the first roster, and proposes each change to the voters by Paxos
 //! (PROTOCOL.md §6.8.3, §6.8.7).
+//!
+//! Suppose that the voters are A, B, C and D, and a partition separates A and B from C and D. If
+//! each side could change the roster by itself, A and B would remove D, and C and D would remove A.
+//! Each side would then be a majority of its own roster, and `Quorum` reads on one would miss the
+//! writes of the other.
+//!
+//! The invariant is that each roster has at most one successor, which differs from it in one voter
+//! (within the limits of §6.8.8).
+//!
+//! So each change is one instance of single-decree Paxos among the voters of the present roster.
+//! Every replica runs this task. `ReplicaSet::change` says which change is due, and the task runs
+//! ballots until none is, with a random back-off after a failed one. All ballots for one change
+//! carry the same *request* id, because the voters must compare their documents after they first
+//! see it (see `acceptor`). A joining replica proposes its own addition, but only if it could then
+//! vote (see `greetings`).
+//!
+//! To *found* is to create a roster without Paxos, because no voter exists that could vote on it.
+//! `ReplicaSet::founding` says when that is allowed. Such a roster gets a random *lineage*, the id
+//! of its chain of rosters, which shows when they meet that two stores were founded separately.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,7 +66,8 @@ pub(crate) struct Proposer {
     /// The highest Paxos ballot number that this proposer has used or seen.
     ballot: u64,
     failures: u32,
-    /// The change that was due at the last step, and the number of the user's commands by then.
+    /// The change that was due at the previous step, and the number of the user's commands until
+    /// then. If either changes, a new `request` is drawn.
     due: Option<(RosterChange, u64)>,
     /// The id under which `due` is requested of the voters.
     request: RequestId,
@@ -80,6 +100,7 @@ impl Proposer {
             let changed = shared.replica.standing.changed();
             let next = match self.step().await {
                 Ok(next) => next,
+                // The storage may recover, so the step is tried again.
                 Err(Failure::Storage(_)) => Some(shared.replica.node()?.now().mono + UPKEEP_EVERY),
                 Err(closed) => return Err(closed),
             };
@@ -102,11 +123,13 @@ impl Proposer {
         if intent == Intent::Stay && !shared.discovery.has_found_cluster()? {
             return Ok(idle);
         }
-        // The replica could not save a chosen roster, and would repeat its ballot without end.
+        // With a failed storage, the replica could not save a chosen roster, and would repeat its
+        // ballot without end.
         if replica.disk.failure().is_some() {
             return Ok(idle);
         }
 
+        // The greetings served the addition. If the replica must join again, they start anew.
         if replica.standing.state().is_in_roster() {
             self.greetings = Greetings::default();
         }
@@ -126,12 +149,14 @@ impl Proposer {
             self.request = RequestId(self.rng.next_u64());
         }
 
+        // A departing replica founds no store.
         if may_found && intent == Intent::Stay {
             return self.found(drawn).await;
         }
 
         let Some((change, next)) = proposal else { return Ok(idle) };
         let removes = if let RosterChange::Remove(id) = change { Some(id) } else { None };
+        // Each roster has a Paxos instance of its own.
         if self.under != under {
             self.under = under;
             self.ballot = 0;
@@ -145,6 +170,8 @@ impl Proposer {
             return Ok(idle);
         }
         let must_wait = is_joining && !self.greetings.allows_addition(&shared).await?;
+        // Purges have not waited for a storage that an early release removed, so it must not pass
+        // for one that has missed none (PROTOCOL.md §6.9.6).
         if is_joining && !must_wait {
             replica.amend(SavedState::deregister_legacy_session).await?;
         }
@@ -169,10 +196,12 @@ impl Proposer {
         };
         let (roster, is_alone) =
             replica.standing.replicas(|set| (set.founding(drawn), set.is_alone()))?;
+        // Discovery may have found a store, or a replica that should found instead.
         let Some(roster) = roster else { return Ok(Some(now + UPKEEP_EVERY)) };
 
-        // A lone, unused replica creates no roster: it may be an emptied one that finds the others
-        // late. An operator's permit says that it is not, and would end with this process.
+        // A lone, unused replica creates no roster, because it may be an emptied one that finds the
+        // others late. With an operator's permit it founds at once: the operator has said that the
+        // store is new, and the permit would be lost in a restart.
         let is_granted = replica.standing.permit.permission() == Permission::Granted;
         let is_wanted = is_granted || self.shared.is_roster_wanted();
         let is_unused = is_alone && replica.documents.is_empty() && !is_wanted;
@@ -189,7 +218,9 @@ impl Proposer {
             }
         }
 
-        // Founders vote at once, so they must first be participants and hold each other's records.
+        // Founders vote at once, so purges must wait for each of them, and all must know that. A
+        // founder that has begun no session yet is invited to begin one, and a later step founds
+        // the roster.
         let state = replica.standing.state();
         let new = replica.standing.replicas(|replicas| replicas.new_peers_in(&roster))?;
         if state.is_new() || !new.is_empty() {
@@ -243,6 +274,7 @@ impl Proposer {
         let replica = &shared.replica;
         let roster = state.roster();
         let request = self.request;
+        // Another roster was adopted meanwhile, so this ballot is obsolete.
         if roster.id() != self.under {
             return Ok(None);
         }
@@ -275,7 +307,8 @@ impl Proposer {
                 return Ok(None);
             }
 
-            // A voter that removes itself also needs promises from a majority of the rest.
+            // A voter that removes itself also needs promises from a majority of the remaining
+            // voters. A promise is saved, so it shows that its sender's disk works.
             let is_needed = is_departure
                 && !replica.standing.replicas(|replicas| replicas.can_do_without_me(&granted))?;
             if is_decided && !is_needed {
@@ -292,7 +325,9 @@ impl Proposer {
                     self.ballot = vote.promised;
                     return Ok(None);
                 }
+                // This voter has failed or refused, but the others may still be enough.
                 Some(_) => {}
+                // All have answered, and too few have granted the motion.
                 None => return Ok(None),
             }
         }

@@ -1,5 +1,26 @@
-//! [`Readiness`]: tracks the voters with which a replica has synchronized, to decide when it may
+//! [`Readiness`]: tracks the voters with which a replica has compared itself, to decide when it may
 //! vote and when it is ready (PROTOCOL.md §6.3.10, §6.4.7, §6.8.3, §6.8.5).
+//!
+//! Suppose that A is the only voter, and holds the key `k`. B and C start empty, and are added to
+//! the roster. If they voted at once, they would form a majority that lacks `k`. A replica that was
+//! forgotten has the opposite fault: it may hold *zombies*, documents whose keys were deleted and
+//! purged without it.
+//!
+//! The invariant is that a joining replica votes only after it has dropped its zombies and then
+//! caught up, and that a voter is *ready* only once it has every `Quorum` write from before its
+//! start.
+//!
+//! A *comparison* is a complete anti-entropy exchange with a voter, and counts only in this run and
+//! under the present roster. A joining replica votes when all of these hold:
+//!
+//! - It is in the roster, and has dropped its zombies under that roster.
+//! - It has since compared itself with at least one voter, and with enough of its data centre
+//!   (`ReplicaSet::may_vote`). It may skip *sick* voters, whose exchanges keep failing, if it is
+//!   *vetted*: each local majority with it is known to hold their writes anyway.
+//! - Enough voters hold its record as a purge participant, so that no purge overlooks it.
+//!
+//! A voter is ready when it forms a majority with the voters that it has compared itself with. A
+//! replica that is known to be the only one is ready without that.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,8 +63,8 @@ impl Readiness {
         lock(&self.evidence)
     }
 
-    /// Records that the replica has dropped its outdated documents under `roster`. Earlier
-    /// exchanges no longer count, because documents that they brought may have been dropped too.
+    /// Records that the replica has dropped its zombies under `roster`. Earlier exchanges no longer
+    /// count, because documents that they brought may have been dropped too.
     pub(crate) fn note_zombies_dropped(&self, roster: RosterId, generation: u64) {
         self.evidence().discard_comparisons();
         *lock(&self.zombies_dropped) = Some((roster, generation));
@@ -62,6 +83,7 @@ impl Readiness {
         }
 
         let standing = &self.replica.standing;
+        // A storage has copied the store before its first vote, or has founded it.
         if standing.state().has_ever_voted() {
             self.note_copied();
             return true;
@@ -80,11 +102,15 @@ impl Readiness {
     /// Returns whether the replica is in the roster but still joining, and has yet to drop the
     /// documents that were purged in its absence.
     pub(crate) fn must_drop_zombies(&self, state: &SavedState) -> bool {
+        // A voter drops nothing. A replica outside the roster waits for its addition, because
+        // further purges may pass it by until then.
         if !state.join.is_joining || !state.is_in_roster() {
             return false;
         }
         let Some((roster, generation)) = *lock(&self.zombies_dropped) else { return true };
         let generation = generation.max(state.ledger.generation);
+        // The removal is repeated under a new roster, and if the voters report a further missed
+        // purge.
         roster != state.roster().id() || generation < state.ledger.own.generation
     }
 
@@ -99,6 +125,7 @@ impl Readiness {
             let asked =
                 if state.is_voting() { self.evidence().latest_request(roster) } else { None };
             let mut compared = self.evidence().compared(roster, asked.unwrap_or_default());
+            // Zombie removal needs an exchange, and will void the earlier ones.
             if self.must_drop_zombies(state) {
                 compared.clear();
             }
@@ -122,8 +149,9 @@ impl Readiness {
         standing.replicas(|replicas| replicas.may_vote(&(&self.compared(replicas.state) - lacking)))
     }
 
-    /// Returns the voters for which a replica that is not ready waits. If it has compared with all,
-    /// it waits for their ballot.
+    /// Returns the voters for which a replica that is not ready waits: those that are absent,
+    /// joining or `sick`, or that it has not compared itself with. If there is none, it waits for a
+    /// ballot of all.
     pub(crate) fn awaited(&self, sick: &BTreeSet<NodeId>) -> Result<BTreeSet<NodeId>, Failure> {
         self.replica.standing.replicas(|replicas| {
             let voters = replicas.roster().ids();
@@ -135,8 +163,8 @@ impl Readiness {
         })
     }
 
-    /// Marks the replica as ready if it has synchronized with a majority of the voters, or is known
-    /// to be the only replica. Writes nothing to the storage.
+    /// Marks the replica as ready if it forms a majority with the voters that it has compared
+    /// itself with, or is known to be the only replica. Writes nothing to the storage.
     pub(crate) fn check(&self) {
         if self.replica.standing.is_ready() {
             return;
@@ -144,6 +172,8 @@ impl Readiness {
 
         let is_settled = self.discovery.is_settled().unwrap_or_default();
         let is_ready = |replicas: &ReplicaSet<'_>| {
+            // A storage that may be restored from before a purge could serve deleted keys, so it
+            // waits until the other voters have settled that (PROTOCOL.md §6.5.9).
             let has_caught_up = replicas.has_caught_up(&self.compared(replicas.state))
                 && !replicas.may_be_old_copy();
             has_caught_up || (is_settled && replicas.is_alone())
@@ -153,11 +183,12 @@ impl Readiness {
         }
     }
 
-    /// Ends the joining phase if the replica is in the roster, has dropped its outdated documents
-    /// and has caught up. Then marks the replica as ready if it qualifies.
+    /// Ends the joining phase if the replica is in the roster, has dropped its zombies and has
+    /// caught up. Then marks the replica as ready if it qualifies.
     pub(crate) async fn advance(&self, sick: &BTreeSet<NodeId>) -> Result<(), Failure> {
         let mut vetting = Bytes::new();
-        // Zombie removal can still void the mark.
+        // The saved proof of being vetted is needed only to skip a sick voter. It is read after
+        // zombie removal, which can erase it.
         let are_zombies_dropped = !self.must_drop_zombies(&self.replica.standing.state());
         if self.replica.standing.is_joining() && are_zombies_dropped && !sick.is_empty() {
             vetting = self.replica.standing.load_vetting().await?;
@@ -191,6 +222,8 @@ impl Readiness {
         self.replica.standing.replicas_in(&node, state, |replicas| {
             let compared = self.compared(state);
             let may_skip = replicas.may_vote_beside(&compared, sick) && replicas.is_vetted(vetting);
+            // One comparison is needed even if the data centre has no other live voter. A restored
+            // storage needs more, because it has lost writes that it had acknowledged.
             !compared.is_empty()
                 && (replicas.may_vote(&compared) || may_skip)
                 && !replicas.lacks_forgotten_writes(&compared)

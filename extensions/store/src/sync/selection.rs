@@ -1,5 +1,24 @@
 //! [`ReplicaPicker`]: which replicas a read or write asks, and whose answers count (PROTOCOL.md
 //! §6.3.1, §6.3.8, §6.3.14).
+//!
+//! Suppose that A was cut off while D and E joined the voters A, B and C. A still holds the roster
+//! of three. It writes the key `k` at `Quorum`, and B confirms. Two copies are a majority of three,
+//! but not of five, so a `Quorum` read from C, D and E would miss `k`.
+//!
+//! The invariant is that all answers which count for a quorum come from voters that hold the roster
+//! by which the quorum was computed. (Just after two stores have merged, a read also needs the
+//! joining replicas of the losing one.) `All` also counts joining replicas with that roster. `One`
+//! to `Three` only ask for copies, so every answer counts for them.
+//!
+//! Each attempt at a read or write has a `Plan`, which fixes the roster, the number of answers and
+//! the order of the replicas. The order follows the node's selector or the distance. A write at
+//! `One` to `Three` or `Quorum` has a replica of another data centre among the first. Suspects come
+//! after the others, and replicas that are about to vote come last.
+//!
+//! Each answer has a *summary*, a header with its sender's roster and phase, which `Plan::check`
+//! tests. If the rosters differ, both sides adopt the newer one. The attempt ends early when an
+//! answer does not count, or when the plan is *void* because the local roster has changed. The
+//! caller then makes a new plan.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -60,8 +79,9 @@ pub(crate) struct Plan {
 impl Plan {
     /// Returns the waits of a write of `len` bytes whose local copy has taken `local_time`.
     ///
-    /// The wait for a remote replica does not follow the recent answers. A request that is given up
-    /// has no response time, so that wait would shrink to the time of the local answers.
+    /// The wait for a remote replica is computed from its round trip, and not from recent response
+    /// times. A request that is given up has no response time, so those would shrink to the time of
+    /// the local answers.
     pub(crate) fn write_waits(
         &self,
         shared: &Shared,
@@ -78,6 +98,8 @@ impl Plan {
             let wait = wait.min(timeout / 2);
 
             let now = node.now().mono;
+            // Waiting is in vain for a peer that keeps answering too late, or that has no working
+            // connection.
             if shared.spread.misses().is_lagging(peer, now, wait, len) {
                 lagging.push(peer);
             } else if !lock(&shared.cuts).has(now, peer) {
@@ -103,6 +125,7 @@ impl Plan {
 
         let now = shared.replica.runtime().now().mono;
         let mut misses = shared.spread.misses();
+        // One remote copy is all that the write waited for, so no peer has delayed it in vain.
         if let Some(peer) = self.remote.iter().find(|peer| confirmed.contains(peer)) {
             return misses.clear(*peer);
         }
@@ -144,6 +167,7 @@ impl Plan {
                 Box::pin(self.wait_for_vote(shared, peer, until)).await?;
             }
 
+            // A request to a peer that is cut off fails early, unless a connection comes up.
             let is_cut = lock(&shared.cuts).has(node.now().mono, peer);
             let answer = if is_cut {
                 Box::pin(or(ask(peer), fail_unless_connected(node, peer, until))).await
@@ -162,6 +186,8 @@ impl Plan {
         gather(node, &quota, waits, is_void, ask_voter).await
     }
 
+    /// Waits until the joining `peer` is no longer about to vote, or the roster changes. Fails at
+    /// the deadline `until`.
     async fn wait_for_vote(
         &self,
         shared: &Shared,
@@ -187,6 +213,7 @@ impl Plan {
         let now = replica.standing.state();
         now.roster().id() != then.roster().id()
             || now.is_voting() != then.is_voting()
+            // The list of participants decides which replicas are `merging`.
             || (!self.merging.is_empty() && now.participants() != then.participants())
     }
 
@@ -219,12 +246,17 @@ impl Plan {
         until: Instant,
     ) -> Result<(), Status> {
         let roster = self.state.roster();
-        // Only equal lists show which participants have missed no purge.
+        // After a merge of stores, the lists of participants must be equal too, because they show
+        // which replicas bring writes that no voter has.
         let agrees = summary.holds(roster.id())
             && (self.merging.is_empty() || self.state.shares_participants(&summary));
         let counts = match self.counted {
+            // `One` to `Three` promise only copies, which any replica can hold.
             CountRule::Copies => true,
+            // `All` includes the joining replicas, but another roster may have further voters.
             CountRule::Replicas => agrees,
+            // A joining replica may lack writes, so it counts only if the read needs it for the
+            // writes of a merged store.
             CountRule::Voters => {
                 agrees && (summary.votes_in(roster, peer) || self.merging.contains(&peer))
             }
@@ -243,9 +275,12 @@ impl Plan {
         Err(Status::new(Code::AppError, DOES_NOT_COUNT))
     }
 
-    /// Checks that a read at a quorum level relies on no old copy that has yet to notice what it
-    /// is: neither `peer`, which has answered with this `generation`, nor the local replica
+    /// Checks that a read at `All` or a quorum level relies on no *old copy*: a storage that was
+    /// restored from before a purge, and has not noticed that yet. It could serve deleted keys
     /// (PROTOCOL.md §6.5.9).
+    ///
+    /// An old copy shows a lower *generation*, its count of confirmed purges, than its peers have
+    /// saved. Both `peer`, which has answered with `generation`, and the local replica are checked.
     pub(crate) async fn check_age(
         &self,
         replica: &Arc<Replica>,
@@ -261,6 +296,8 @@ impl Plan {
         let is_starting = self.state.is_voting() && !standing.is_ready();
         let is_unheard =
             |set: &ReplicaSet<'_>| set.peer(peer).is_some() && !set.has_ledger_of(peer);
+        // Only the peer's ledger can show that the local storage is an old copy, so it is fetched
+        // first.
         if is_starting && standing.replicas(is_unheard)? {
             // Run in a node task: this locks the state, and the user may stop polling this future.
             let own = replica.clone();
@@ -340,6 +377,8 @@ impl ReplicaPicker {
                 (groups, merging, remote, replicas.is_alone())
             });
 
+        // The replica knows of no other and has no roster yet, so its own documents are the whole
+        // store.
         if is_alone && is_counted_read {
             return local(state);
         }
@@ -356,8 +395,9 @@ impl ReplicaPicker {
 
         remote.retain(is_alive);
         if !remote.is_empty() {
-            // One remote copy is enough. But without a selector, the levels that ask for a number
-            // of copies spread them as the default selector does.
+            // One remote copy is enough, so only one of the first requests must be remote. The
+            // exception is `One` to `Three` without a selector, which ask remote replicas first, as
+            // the default selector does.
             let spreads = counted == CountRule::Copies && !node.has_selector();
             let local_max = if spreads { 0 } else { groups[0].needed.saturating_sub(1) };
             nearest::limit_local(&mut order, local_max, |(id, _)| !remote.contains(id));
@@ -389,6 +429,7 @@ impl ReplicaPicker {
             Some((id, group))
         };
         let topology = self.topology(node);
+        // Within one data centre all replicas are equally near, so the selector decides.
         if topology.data_centers().len() == 1 {
             return picked_first(&topology, node, level, topology.iter())
                 .filter_map(voter_of)
@@ -397,6 +438,7 @@ impl ReplicaPicker {
 
         let rotation = self.rotation.fetch_add(1, Ordering::Relaxed);
         let nearest = nearest::by_distance(&topology, rotation).into_iter();
+        // A selector that the user has set comes before the distance.
         if node.has_selector() {
             return picked_first(&topology, node, level, nearest).filter_map(voter_of).collect();
         }

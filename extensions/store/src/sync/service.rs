@@ -1,4 +1,26 @@
 //! [`StoreService`]: the handlers for requests from other replicas.
+//!
+//! Each handler admits only a replica, validates the request before it acts on it, and then calls
+//! the module that has the rule (PROTOCOL.md §6.6). What the handlers decide themselves is the
+//! order of their steps. Most replies carry a *summary*, a header with this replica's roster and
+//! phase, by which the caller decides whether the reply counts for a quorum (§6.8.2).
+//!
+//! Suppose that A sends a write of the key `k` to B. Before B has stored it, B adopts a roster with
+//! a new voter D, and D compares itself with B. If B's reply named the earlier roster, A would
+//! count a copy that D's comparison has missed. Or suppose that A reads `k` from a joining B, which
+//! finds nothing, and then finishes its copy and votes. If the reply named that later phase, A
+//! would count an outdated answer.
+//!
+//! The invariant is that the reply to a write shows no earlier state than that in which the
+//! documents were stored, and the reply to a read no later state than that in which they were read.
+//! So:
+//!
+//! - A handler that stores documents takes the summary after it has stored them, and one that reads
+//!   them takes it before.
+//! - A handler that returns documents takes its *sequence number* before it reads them. The caller
+//!   can then refuse a reply that was read before a purge (§6.5.2).
+//! - `Confirm`, the first phase of a purge, takes its sequence number after it has stored the
+//!   tombstones. Every message with a greater number then reflects the deletes.
 
 use std::sync::Arc;
 
@@ -83,8 +105,8 @@ impl StoreService {
         Ok(Bounds::at(node.now().wall))
     }
 
-    /// Checks the caller of a read-only request like `admit`, and sets the local summary (phase and
-    /// roster id) on the reply before any data is read (PROTOCOL.md §6.8.2).
+    /// Checks the caller of a read-only request like `admit`, and sets the local summary on the
+    /// reply before any data is read (PROTOCOL.md §6.8.2).
     fn admit_question(&self, cx: &Context) -> Result<Bounds, Status> {
         let bounds = self.admit(cx)?;
         self.attach_summary(cx)?;
@@ -146,6 +168,8 @@ impl Handler<Read> for StoreService {
         let mut newer = Vec::new();
         let mut older = Vec::new();
         for (((key, version), held), at) in questions.iter().zip(held).zip(0_u32..) {
+            // The caller has sent its own version of each key. It gets the newer documents, and the
+            // positions of the keys for which this replica needs read repair.
             if held > *version {
                 newer.push((at, key.clone()));
             } else if held < *version {
@@ -316,8 +340,9 @@ impl Handler<Confirm> for StoreService {
             tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
         let taken = self.replica.store_from_peer(sender, keyspace, documents.collect()).await?;
 
-        // Refuse recent tombstones: a watermark in the future would push local write timestamps
-        // there.
+        // The replica confirms only tombstones that it has stored. It refuses recent ones, because
+        // the coordinator's clock may be ahead, and a watermark in the future would push the stamps
+        // of local writes there.
         let is_held = matches!(taken, ReplicateReply::Kept { .. })
             && horizon <= self.replica.purged_before()?
             && self.confirm(sender, horizon).await?;
@@ -331,13 +356,15 @@ impl Handler<Confirm> for StoreService {
 }
 
 impl StoreService {
-    /// Confirms a purge by raising the watermark (the greatest purged timestamp) to `horizon`, and
-    /// returns whether it did. The sender `coordinator` and this replica must vote in the same
-    /// roster (PROTOCOL.md §6.5.3).
+    /// Confirms a purge by raising the GC watermark to `horizon`, the greatest stamp of its
+    /// tombstones, and returns whether it did (PROTOCOL.md §6.5.3).
     async fn confirm(&self, coordinator: Sender, horizon: Timestamp) -> Result<bool, Failure> {
+        // A coordinator that does not vote in the local roster may overlook a participant.
         if !coordinator.summary.counts_in(self.replica.standing.state().roster(), coordinator.id) {
             return Ok(false);
         }
+        // Without recent exchanges, a voter that is later restored from a snapshot could keep the
+        // purged keys.
         if !horizons::reach(&self.shared, horizon).await? {
             return Ok(false);
         }
@@ -352,6 +379,7 @@ impl Handler<Agree> for StoreService {
         let caller = cx.caller().id;
         let roster = replica.checked(asked.roster.check())?;
         let motion = replica.checked(asked.motion.check())?;
+        // A replica that has left may still greet, to announce its hand-over, but may not propose.
         if !matches!(motion, Motion::Greet) {
             self.admit_live(cx)?;
         }
@@ -380,7 +408,8 @@ impl Handler<MergeRecords> for StoreService {
         self.admit(cx)?;
         let replica = self.replica.clone();
         let theirs = self.replica.checked(given.participants.check())?;
-        // The caller may be a leaver, which does not wait long and cannot try again.
+        // The merge finishes even if the call is dropped, because a leaver does not wait long and
+        // cannot try again.
         let merged = async move {
             replica.review_after(|state| state.handle_records(theirs.records().collect())).await
         };
@@ -401,19 +430,22 @@ impl Handler<AskReceipts> for StoreService {
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
 
-        // A purge may now pass this voter by. Its tombstones must then reach each replica that
-        // drops its zombies here, and that step is skipped at a watermark of 0 (PROTOCOL.md
-        // §6.5.8).
+        // With these receipts, a purge may happen without this voter, whose watermark then stays as
+        // it is. A joining replica that drops its zombies by this voter must still get the
+        // tombstones, but it skips that step at a watermark of 0 (PROTOCOL.md §6.5.8).
         self.replica.amend(|state| state.raise_watermark(WATERMARK_MIN)).await?;
 
         let reply = collector::answer(&self.replica, asked.replica_id(), keyspace, &tombstones)?;
         let is_own = asked.replica_id() == self.replica.standing.state().own_id();
+        // A voter's own receipts count as a confirmation. Its *generation* rises, so that a
+        // snapshot from before them can be recognised (PROTOCOL.md §6.5.9).
         if is_own && reply.as_ref().is_some_and(|reply| reply.are_held.contains(&true)) {
             self.replica.amend(|state| self.replica.count_confirmation(state)).await?;
         }
 
-        // The summary is taken last, so its list has the writer of every document that was
-        // replaced.
+        // The summary is taken last. Its list of participants then includes the writer of every
+        // document that these tombstones have replaced, and the caller takes the receipts only if
+        // it has the same list.
         self.attach_summary(cx)?;
         Ok(reply)
     }
@@ -432,14 +464,15 @@ impl Handler<Purge> for StoreService {
                 || state.ledger.members.contains_key(&node)
                 || state.participants().records().any(|(participant, _)| participant.id == node)
         };
+        // The replica keeps a sequence number for each node, so unknown ids could fill that table.
         if !seqnos.iter().all(|(node, _)| is_known(*node)) {
             return Err(self.replica.refuse("a node of a turn"));
         }
 
         let before = self.replica.purged_before()?;
         if tombstones.iter().any(|(_, version)| version.stamp > before) {
-            // Not counted as a refusal: the local clock may have been set back since the
-            // confirmation.
+            // The tombstone is too young to be purged. The request is not counted as invalid,
+            // because the local clock may have been set back since the confirmation.
             return Err(Invalid("the age of a tombstone").into());
         }
 

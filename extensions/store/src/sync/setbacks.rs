@@ -1,4 +1,13 @@
 //! [`Setbacks`]: the peers with which the latest exchange has failed (PROTOCOL.md §6.4.3).
+//!
+//! Suppose that C's disk fails while its node stays live. A joining replica D needs an anti-entropy
+//! exchange with C, and would retry it without a pause and wait for it without an end.
+//!
+//! So each failure in a row doubles a pause before the next exchange with that peer, from
+//! `PAUSE_FIRST` to `PAUSE_MAX`. A peer is *sick* once its first and latest failures are `timeout`
+//! apart, so one failure never makes it sick. Joining (`readiness`) and purges (`horizons`) can go
+//! on without a sick peer. An exchange that succeeds, or is merely unfinished, clears the peer's
+//! record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,7 +44,8 @@ impl Setbacks {
         now + pause
     }
 
-    /// Records that the exchange from `began_at` has failed, although the sick `peer` answered.
+    /// Records that the exchange which began at `began_at` has failed, although the sick `peer`
+    /// answered.
     pub(crate) fn note_refusal(&mut self, peer: NodeId, began_at: Timestamp) {
         if let Some(setback) = self.0.get_mut(&peer) {
             setback.refused_at = Some(began_at);

@@ -1,4 +1,14 @@
-//! [`Shared`]: the state shared by a store's handles and background tasks.
+//! [`Shared`]: the state shared by a store's handles and background tasks, and the ways to wait for
+//! a change of it.
+//!
+//! None of this state is saved. Each wait takes its notification before it tests its condition, so
+//! it cannot miss a change in between.
+//!
+//! One rule lives here, in `Shared::plan`. Suppose that A, B and C start together, and a user
+//! writes at `Quorum` on A before they have agreed on a roster. The write would fail, although it
+//! could succeed a moment later. So an operation waits for more replicas during the *startup
+//! period*, the replica's first `timeout`, and while the roster is about to change. Otherwise it
+//! fails at once if too few are live (PROTOCOL.md §6.3.8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -38,24 +48,27 @@ pub(crate) struct Shared {
     pub(crate) spread: Arc<Spread>,
     pub(crate) config: StoreConfig,
     pub(crate) selection: ReplicaPicker,
+    /// The response times of reads, which set the delay before a backup request.
     pub(crate) read_patience: HedgeDelay,
     /// Writes have their own response times, because they may ask farther replicas than reads.
     pub(crate) write_patience: HedgeDelay,
     pub(crate) readiness: Readiness,
     /// The resume point of each peer's interrupted exchange.
     pub(crate) walks: Mutex<BTreeMap<NodeId, Walk>>,
-    /// No other lock is taken while this one is held.
+    /// The failed exchanges. No other lock is taken while this one is held.
     pub(crate) setbacks: Mutex<Setbacks>,
-    /// No other lock is taken while this one is held.
+    /// The peers without a working connection. No other lock is taken while this one is held.
     pub(super) cuts: Mutex<Cuts>,
     /// The lock that limits the replica to one transferring exchange at a time while it catches up.
     pub(crate) catching_up: tokio::sync::Mutex<()>,
     pub(crate) discovery: Arc<StoreDiscovery>,
     pub(crate) clock_refresh: Arc<ClockRefresh>,
+    /// Whether the replica plans to stay, or which step of its departure it has reached.
     intent: Mutex<Intent>,
     /// The number of the user's commands that can change the roster.
     commands: AtomicU64,
-    /// Whether the replica's last hand-over has begun.
+    /// Whether the replica's last hand-over has begun. Each write then also needs a `Quorum`,
+    /// because that hand-over may miss it.
     is_sealed: AtomicBool,
     /// Whether a write has needed a roster. Until then, a new, empty replica that is alone creates
     /// none.
@@ -105,7 +118,8 @@ impl Shared {
         self.replica.standing.notify_change();
     }
 
-    /// Counts a command of the user. Ballots from now on rely on no earlier comparison.
+    /// Counts a command of the user. The next ballot then gets a new request id, so the voters
+    /// compare their documents again before they accept.
     pub(crate) fn note_command(&self) {
         self.commands.fetch_add(1, Ordering::AcqRel);
     }
@@ -170,6 +184,7 @@ impl Shared {
             let waits = match planned {
                 // A replica that has not reported yet could change the plan.
                 Ok(_) => is_starting && !replica.standing.has_heard_all(node),
+                // Too few replicas are live, but more may be starting or about to vote.
                 Err(_) => is_starting || (counts && self.may_improve(node.now().wall)),
             };
             if !waits || now >= until || replica.node().is_err() {

@@ -1,5 +1,21 @@
 //! [`Spread`]: background replication of writes to the replicas that the writer does not wait for
 //! (PROTOCOL.md §6.3.3).
+//!
+//! Suppose that A writes the key `k` at `Quorum`, and B confirms. The write has succeeded, but C
+//! would lack `k` until its next anti-entropy exchange. So A also sends `k` to C in the background.
+//! If C is slow or down, that must neither delay A's writes nor fill A's memory.
+//!
+//! The invariant is that each queued key is either sent, or *shed*: dropped, with an exchange
+//! requested in its place. Unlike Cassandra's hints, the queues are only in memory, and no
+//! consistency level relies on them.
+//!
+//! Each peer has a queue of at most `QUEUE_MAX` keys, and one task that sends it in batches. The
+//! queue holds no documents. They are read when they are sent, so a key that is written again while
+//! it waits is sent once. Keys that do not fit are shed, and so is the whole queue when a batch
+//! fails.
+//!
+//! `Spread` also holds the set of requested exchanges, which any module may add to and `exchanger`
+//! serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -152,7 +168,8 @@ impl Spread {
     async fn work(&self, replica: &Replica, peer: NodeId) {
         let background = replica.disk.queue.background();
         while let Some((keyspace, keys)) = self.next_batch(peer) {
-            // The keyspaces that wait now share one pause.
+            // The task pauses only after a batch that has emptied the queue. So the batches of
+            // several keyspaces share one pause.
             let is_last = lock(&self.queues).get(&peer).is_none_or(SendQueue::is_empty);
             let count = keys.len();
             let begun = replica.runtime().now().mono;
@@ -168,6 +185,7 @@ impl Spread {
             }
 
             let waiting = lock(&self.queues).get(&peer).map_or(0, SendQueue::len);
+            // After a small batch, the pause lets further keys gather for the next call.
             if is_last && count.max(waiting) < BATCH_MIN {
                 replica.runtime().sleep_until(begun + PACE).await;
             }
@@ -219,6 +237,8 @@ impl Spread {
             let sent = background.timed(got.len(), peers::send(&client, &message, summary));
             match *sent.await?.body {
                 ArchivedReplicateReply::Kept { .. } => {
+                    // The peer had already begun to store a repeated write, so that answer would
+                    // make it seem quicker than it is.
                     if !is_resend {
                         let time = replica.runtime().now().mono.since(begun);
                         self.misses().note_batch(peer, Sign::Answered(time));
@@ -232,6 +252,8 @@ impl Spread {
                     is_again = true;
                     token = Some(given.check());
                 }
+                // The peer has refused documents, has no room for the keyspace, or has found the
+                // message stale again.
                 _ => return Err(Status::new(Code::AppError, "it was not taken")),
             }
         }

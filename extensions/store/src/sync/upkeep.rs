@@ -1,6 +1,20 @@
-//! The maintenance task. Whenever the saved state or the live replicas change, it saves which
-//! voters are absent, contacts replicas that may hold another roster, and requests the exchanges
-//! needed to catch up (PROTOCOL.md §6.8.1).
+//! The maintenance task, which reacts to changes of the saved state and of the live replicas
+//! (PROTOCOL.md §6.8.1).
+//!
+//! Suppose that C was cut off while A and B changed the roster, and no user calls C after its
+//! return. C must still learn the new roster, and join again if it was removed. A and B must have
+//! saved since when C was absent, or each of their restarts would put off its removal.
+//!
+//! The task keeps no list of pending work. Each round derives the work from the present state, so a
+//! step that fails is tried again in a later round. A round runs after each change, and at least
+//! every `UPKEEP_EVERY`. It does the following:
+//!
+//! - It contacts each peer that is *out of touch*: either side may not know the other's roster,
+//!   list of purge participants or phase.
+//! - It *reviews* the saved state: it saves which replicas are absent, and which ones purges no
+//!   longer wait for.
+//! - It lets the replica vote or become ready if it may, and requests the exchanges that are still
+//!   missing for that, for a ballot or for a purge.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -31,7 +45,9 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         let changed = replica.standing.changed();
         replica.standing.keep_advertised();
 
-        // Other replicas may only be slow to start.
+        // The warning that the replica waits for an operator's permit to found a store comes only
+        // after the startup period. Until then, the replicas of an existing store may only be slow
+        // to start.
         if !has_warned
             && !shared.is_starting(replica.node()?.now().mono)
             && let Some(reason) = replica.standing.missing_permit()
@@ -45,7 +61,8 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
 
         let wall = replica.node()?.now().wall;
         let resume = |state: &mut SavedState| {
-            // A `retire` was cancelled after its last hand-over.
+            // A `retire` was cancelled after its last hand-over. The replica takes writes at any
+            // level again, so it needs a new session for which purges wait.
             if state.own_record().has_handed_over() && !shared.is_sealed() {
                 state.begin_session(Timestamp::at(wall));
             }
@@ -58,6 +75,7 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<(), Failure> {
         if !replica.standing.is_ready() {
             replica.standing.set_awaited(shared.readiness.awaited(&sick)?);
         } else if replica.standing.state().is_voting() {
+            // The replica is a ready voter, which uses up an operator's permit to found a store.
             replica.standing.permit.note_founded();
         }
         for peer in shared.readiness.wanted() {
@@ -115,13 +133,15 @@ async fn stay_in_touch(shared: &Shared, peer: NodeId) -> Result<(), Failure> {
         let state = replica.standing.state();
         let until = replica.node()?.now().mono + shared.config.timeout;
         let is_known = replica.standing.replicas(|replicas| replicas.has_ledger_of(peer))?;
+        // A greeting is enough once the peer has sent its ledger, which only a hail asks for.
         let _failed = if is_known {
             peers::greet(replica, peer, until).await
         } else {
             peers::hail(replica, peer, until).await
         };
 
-        // The peer's gossiped metadata may lag behind its reply.
+        // The peer's gossiped metadata may lag behind its reply, so the task waits before it asks
+        // again.
         let until = replica.node()?.now().mono + pause;
         let outcome = shared.wait_for(until, |replicas| {
             let has_news = replicas.roster().id() != state.roster().id()

@@ -1,5 +1,15 @@
-//! The initial copy of a keyspace to a joining replica, in key order (PROTOCOL.md §6.4.6). In
-//! hash order, each document would dirty a different page of a B-tree.
+//! The initial copy of a keyspace to a joining replica, in key order (PROTOCOL.md §6.4.6).
+//!
+//! Suppose that D joins with an empty storage, and A holds millions of keys. A comparison of Merkle
+//! trees would fetch them in hash order, in which each document dirties a different page of a
+//! B-tree.
+//!
+//! So a joining replica first copies a keyspace page by page, in key order. It saves the last key
+//! of each page after it has stored that page, and resumes there with any peer, also after a
+//! restart.
+//!
+//! The copy is only an optimisation. It misses writes to keys that it has already passed, so the
+//! usual comparison always follows it.
 
 use std::time::Duration;
 
@@ -16,8 +26,8 @@ const REPORT_EVERY: Duration = Duration::from_secs(10);
 
 impl Exchange<'_> {
     /// Copies the keyspace `name` from the peer in key order, resuming after the last key copied
-    /// from any peer. No new copy begins if the local replica has at least half as many keys as the
-    /// peer, because comparing is then cheaper.
+    /// from any peer. The peer begins no new copy if the local replica has at least half as many
+    /// keys as it has, because comparing is then cheaper.
     pub(super) async fn copy(&self, name: &str) -> Result<(), Status> {
         let replica = self.replica;
         let mut report_at = replica.node()?.now().mono;
@@ -53,6 +63,7 @@ impl Exchange<'_> {
             let is_done = last.is_none();
             let noted = replica.amend(|state| match last {
                 Some(last) if state.join.is_joining => state.join.copied.insert(name.into(), last),
+                // The copy is complete, or the replica has stopped joining and will not resume it.
                 _ => state.join.copied.remove(name),
             });
             noted.await?;

@@ -1,5 +1,18 @@
-//! [`ExchangeClient`]: sends the requests of an exchange within its limits, and moves documents
-//! (PROTOCOL.md §6.4.5).
+//! [`ExchangeClient`]: sends the requests of an anti-entropy exchange within its limits, and moves
+//! documents (PROTOCOL.md §6.4.5).
+//!
+//! Suppose that A is comparing itself with B, when B restarts with an empty disk. B answers the
+//! remaining requests with nothing, and A would conclude that it has all of B's writes. A faulty B
+//! could also keep the exchange going for ever, with answers that never lead to an end.
+//!
+//! The invariant is that all answers of an exchange come from the storage with which it began, and
+//! that the exchange ends.
+//!
+//! So the exchange fails if a reply shows another storage, or that the peer has become joining. It
+//! also fails at its deadline, after `EXCHANGE_IDLE_MAX` requests in a row that moved nothing
+//! newer, or if a reply's resume point does not advance. Fetched documents pass the same checks as
+//! those that a peer sends by itself, so a reply that was read before a purge is refused as
+//! *stale*.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -54,7 +67,7 @@ pub(super) struct ExchangeClient<'a> {
     deadline: Instant,
     /// The number of requests since a transfer last gave either side a newer document.
     idle: AtomicUsize,
-    /// The batches for the local storage, and for the peer's.
+    /// The sizing of the batches for the local storage, and of those for the peer's.
     fetches: Background<'a>,
     pushes: Background<'a>,
 }
@@ -96,6 +109,8 @@ impl<'a> ExchangeClient<'a> {
                 let taken = self.take(name, freshness, documents.drain(..count).collect());
                 match self.fetches.timed(count, taken).await? {
                     ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
+                    // The reply is stale, or has documents that could revive a purged key. The
+                    // replica has not stored all of it, so the exchange must not count.
                     _ => return Err(not_allowed("to take in what it gave")),
                 }
                 if documents.is_empty() {
@@ -164,6 +179,8 @@ impl<'a> ExchangeClient<'a> {
                     token = Some(given.check());
                 }
                 ArchivedReplicateReply::Full => return Err(Status::new(Code::AppError, NO_ROOM)),
+                // The message was stale again, or the peer has refused documents up to its GC
+                // watermark.
                 _ => return Err(not_allowed("it did not take what it was given")),
             }
         }
@@ -227,6 +244,7 @@ fn rest_of(
 
         // The fetch stays in the first range, whose keys are ordered by hash first.
         (Some(place), Some(after)) if at == 0 => place > (hash_of(after), after),
+        // The fetch has reached a later range, or its first key in this one.
         (Some(_), _) => true,
     };
     if goes_on { Ok(Some((at, next))) } else { Err(Invalid("an answer that does not go on")) }
