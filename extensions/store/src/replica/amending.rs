@@ -1,8 +1,19 @@
-//! Changes the replica's [`SavedState`], and logs the changes that matter to an operator.
+//! Changes the replica's [`SavedState`], and logs the changes that matter to an operator. That
+//! state has the roster with its Paxos ballots, the purge participants, the ledger and the progress
+//! of joining.
 //!
-//! - To *amend* the state is to change a copy, save it, and only then show it to other tasks.
-//! - A *review* brings the state's records of live, absent and removed replicas up to date with the
-//!   replica set.
+//! Suppose that B promises a ballot to A, and crashes before the promise is on its disk. After its
+//! restart, B accepts a lower ballot from C. Both proposals can now get a majority, so two
+//! different rosters have the same number.
+//!
+//! The invariant is that no task sees a state which is not durable, so no message can reveal one
+//! (PROTOCOL.md §6.1.4).
+//!
+//! So every change *amends* the state: it changes a copy, saves the copy, and only then shows it to
+//! other tasks. One amendment runs at a time. The module `roster` decides what changes.
+//!
+//! A *review* is an amendment that compares the state with the replicas that are live now. It
+//! records which of them are running, absent or removed.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -27,7 +38,10 @@ impl Replica {
     ) -> Result<T, Failure> {
         let mut amendment = self.standing.begin_amendment().await;
         let result = change(&mut amendment.after);
+        // The peers' horizons follow from the watermark and the latest exchanges. So they are
+        // updated here, and share a save with any rise of the watermark (PROTOCOL.md §6.5.9).
         amendment.after.raise_horizons(&self.standing.compared_at());
+        // An unchanged state is durable already.
         if amendment.after == *amendment.before {
             return Ok(result);
         }
@@ -47,6 +61,7 @@ impl Replica {
             let number = roster.id().number;
             tracing::info!(target: "chinwag::store", %local, number, "the voters are {roster}");
         }
+        // The lineage changes only if no majority of the previous roster has agreed to the new one.
         if before.roster().exists() && roster.id().lineage != before.roster().id().lineage {
             tracing::warn!(
                 target: "chinwag::store",
@@ -55,6 +70,7 @@ impl Replica {
                  missing replicas hold are lost until they return",
             );
         }
+        // Most other voters know of a purge that this storage has not seen.
         if before.is_voting() && after.is_in_roster() && !after.ledger.has_latest_generation() {
             tracing::warn!(
                 target: "chinwag::store",
@@ -85,7 +101,9 @@ impl Replica {
         reviewed.await
     }
 
-    /// Confirms a purge as [`SavedState::handle_confirm`] does, and counts that in the same save.
+    /// Confirms a purge as [`SavedState::handle_confirm`] does, and raises the replica's generation
+    /// in the same save. `horizon` is the greatest stamp of the purge's tombstones. Returns whether
+    /// the replica has confirmed.
     pub(crate) async fn confirm(
         &self,
         coordinator: &ReplicaSummary,
@@ -101,8 +119,9 @@ impl Replica {
         confirmed.await
     }
 
-    /// Raises the generation in `state`, which is then later than that of any copy of the storage
-    /// without the confirmed tombstones (PROTOCOL.md §6.5.9).
+    /// Raises the replica's own generation in `state`, if it may rise. A backup of the storage from
+    /// before this confirmation then has a lower one, by which peers recognise it as an old copy
+    /// (PROTOCOL.md §6.5.9).
     pub(crate) fn count_confirmation(&self, state: &mut SavedState) {
         let Ok(node) = self.node() else { return };
         state.ledger.generation =
@@ -117,12 +136,13 @@ impl Replica {
         self.review_after(|state| state.handle_roster(roster)).await
     }
 
-    /// Saves the first session of a new replica, which is about to take a write or to vote. Does
-    /// nothing for any other replica (PROTOCOL.md §6.10.1).
+    /// Saves the first session of a new replica, which is about to take a write or to vote. That
+    /// registers it as a purge participant. Does nothing for any other replica
+    /// (PROTOCOL.md §6.10.1).
     pub(crate) async fn become_participant(&self) -> Result<(), Failure> {
         if self.standing.is_new() {
             let wall = self.node()?.now().wall;
-            // The future is boxed, because it is rare and would enlarge that of every write.
+            // This case is rare, and without the box it would enlarge the future of every write.
             Box::pin(self.amend(|state| state.begin_first_session(wall))).await?;
         }
         Ok(())

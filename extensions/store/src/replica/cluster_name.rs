@@ -1,4 +1,11 @@
 //! [`ClusterName`]: the name of the cluster that a storage belongs to (PROTOCOL.md §6.1.10).
+//!
+//! Suppose that a node of the cluster "staging" starts with a file from "production". Its peers
+//! would take it for the other side of a partition, and merge the two stores.
+//!
+//! So a storage saves the name of its cluster in a *mark*, a metadata record, and a node of another
+//! cluster neither opens nor changes it. The name is saved only once the replica is ready and in
+//! use. Otherwise a first start under a mistyped name would lock out the right name.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +18,8 @@ use crate::storage::any::AnyStorage;
 /// The name of the mark that holds the cluster's name, as UTF-8.
 const MARK: &str = "v1.cluster";
 
-/// Whether a storage has the name of its node's cluster. It has no other one.
+/// Whether the storage has saved the name of its node's cluster. A storage with another name is
+/// never opened.
 pub(super) struct ClusterName {
     is_saved: AtomicBool,
 }
@@ -33,7 +41,8 @@ impl ClusterName {
 impl Replica {
     /// Gives the storage the name of the cluster, once that is known to be the right one.
     pub(crate) async fn save_cluster_name(&self) -> Result<(), Failure> {
-        // Under a mistyped name, a replica meets no other. It is then unready, or alone and unused.
+        // Under a mistyped name, a replica meets no other. It then stays unready, or it is ready
+        // alone but stays new, because it has neither written nor voted.
         let is_known = self.standing.is_ready() && !self.standing.is_new();
         if !is_known || self.cluster_name.is_saved.load(Ordering::Relaxed) {
             return Ok(());

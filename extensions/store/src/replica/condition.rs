@@ -1,9 +1,21 @@
-//! The replica's condition: its entry in the readiness of its node (PROTOCOL.md §6.1.5, §6.1.6,
+//! The replica's *condition*: its entry in the readiness of its node (PROTOCOL.md §6.1.5, §6.1.6,
 //! §6.4.7).
 //!
-//! The metadata entry that advertises the replica also tells peers of a failure.
+//! Suppose that A's disk fills up. A still answers pings, so callers would go on choosing it, and
+//! their writes would fail. But once A is unready it gets no requests, so no user's write may ever
+//! show that the disk has room again.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! The condition is therefore set to ready only if the replica has caught up, and its storage has
+//! neither failed nor become slow. A task checks the storage each second. It tests a failed or slow
+//! one with a *probe*, a small write, so that the replica recovers without any traffic. Peers learn
+//! of a failure from the node's metadata entry `store`.
+//!
+//! The condition's *grace* says whether the node admits calls that need the store while the
+//! condition is not met. Usually it does so for a few seconds, because their handlers wait or fail.
+//! But a new replica that has yet to copy the store would give wrong answers from its watchers, so
+//! its node refuses such calls at once.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,16 +44,15 @@ pub(crate) enum ReplicaEnd {
 }
 
 impl Replica {
-    /// Adds the condition to `node`, with the task that notices a stall and clears a failure of
-    /// the storage. A node that is not ready gets no requests, so no other write may ever show that
-    /// the storage works.
+    /// Adds the condition to `node`, and starts the task that checks the storage. That task notices
+    /// a stall, and clears a failure once the storage works again.
     pub(crate) fn report_to(self: &Arc<Self>, node: &Node) {
         let condition = self.condition.get_or_init(|| node.condition(NAME));
         condition.set_grace(Grace::Usual);
         self.disk.report_failures_to(condition);
         self.report();
 
-        // The first check comes before the user can add a service.
+        // This check runs before the user can add a service, so no call is admitted too early.
         if !self.settle_grace(condition) {
             let replica = self.clone();
             let condition = condition.clone();
@@ -54,14 +65,15 @@ impl Replica {
             while replica.node().is_ok() {
                 runtime.sleep(PROBE_INTERVAL).await;
                 replica.check_storage().await;
-                // Also corrects the outcome of two reports that have crossed.
+                // Two tasks may have set the condition in the wrong order. This corrects that too.
                 replica.report();
             }
         });
     }
 
-    /// Waits until it is known whether the replica must make a first copy. This has its own task,
-    /// because calls would get wrong answers while it waited for the disk.
+    /// Waits until it is known whether the replica must copy an existing store, and sets the grace.
+    /// This does not share the task that checks the storage, because calls would get wrong answers
+    /// while that task waited for the disk.
     async fn watch_for_store(&self, condition: &Condition) {
         loop {
             let changed = self.standing.changed();
@@ -72,19 +84,24 @@ impl Replica {
         }
     }
 
-    /// Makes the node refuse calls and leases until the replica is ready, if that must copy a
-    /// store. Returns `false` if it may yet find one.
+    /// If the replica must first copy an existing store, makes the node refuse calls and leases
+    /// until the replica is ready. Returns `false` if that is not known yet.
     fn settle_grace(&self, condition: &Condition) -> bool {
+        // Such a replica has its copy already, or needs none.
         if self.standing.is_ready() || self.standing.state().has_ever_voted() {
             return true;
         }
 
         match self.standing.replicas(|replicas| replicas.needs_first_copy()) {
+            // A watcher would lack keys. One-way messages are still admitted, because their senders
+            // cannot try another member.
             Ok(true) => {
                 condition.set_grace(Grace::OneWay);
                 true
             }
+            // The replica may yet found a store, or find one.
             Ok(false) => false,
+            // A closed replica has nothing left to decide.
             Err(_closed) => true,
         }
     }
@@ -122,6 +139,7 @@ impl Replica {
     /// failure. Returns whether the storage works: `false` as soon as it gives another error.
     async fn recover_storage(&self, time_max: Duration) -> bool {
         while self.disk.failure().is_some() {
+            // This tells the peers of the failure before the probe, which may hang.
             self.standing.keep_advertised();
             let took = match self.standing.probe_storage().await {
                 Ok(took) => took,
@@ -131,13 +149,14 @@ impl Replica {
                 }
             };
 
-            // The storage may have kept a write that has failed.
+            // A write that has failed may have taken effect, so the indexes must be read again.
             for keyspace in self.documents.keyspaces() {
                 if self.documents.rebuild_if_doubtful(&keyspace).await.is_err() {
                     return false;
                 }
             }
 
+            // A probe that took longer has itself stalled, so the loop tries again.
             if took < time_max {
                 self.disk.clear_failure();
                 self.standing.keep_advertised();

@@ -1,7 +1,11 @@
 //! The errors of store operations, and whether a failed write was stored.
 //!
-//! A write is stored locally before it is sent to other replicas. So it can fail and still be
-//! *kept*, in which case it spreads later (PROTOCOL.md §6.3.2).
+//! A write is stored locally before it is sent to other replicas, and is never rolled back. Suppose
+//! that A stores a `Quorum` write, and neither B nor C answers. The write fails, but it is *kept*:
+//! B and C copy it later. A user who took the error for "not written" would be wrong.
+//!
+//! So each error of a write says whether the write was kept, was not, or may have been
+//! (PROTOCOL.md §6.3.2).
 
 use std::fmt;
 use std::sync::Arc;

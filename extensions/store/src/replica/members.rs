@@ -1,7 +1,11 @@
 //! Finds the cluster members that are replicas, by their metadata (PROTOCOL.md §6.1.1).
 //!
-//! The value of the entry `store` says whether the replica is joining. It has one byte, so a
-//! longer value is a user's label, which release 0.2.0 allowed.
+//! Not every member runs the store. One that does has the metadata entry `store`, which gossip
+//! spreads. Its value is `e` while the replica is joining, `x` on a voter whose storage has failed,
+//! and `2` otherwise.
+//!
+//! Release 0.2.0 allowed users to set an entry of that name for their own purposes. So a member
+//! counts as a replica only if the value has exactly one byte.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -16,22 +20,22 @@ use crate::roster::replica_set::{LivePeer, PeerReport};
 /// The key of the metadata entry that says that a member is a replica.
 pub(crate) const KEY: &str = "store";
 
-/// The value of that entry on a voter whose storage has failed.
+/// The value of the entry `store` on a voter whose storage has failed.
 pub(crate) const FAILED: &str = "x";
 
-/// Returns the value of that entry on any other replica. All values have one byte, so a change
-/// always fits.
+/// Returns the value of the entry `store` on any other replica. All values have one byte, so a new
+/// value always fits into the metadata.
 pub(crate) const fn value(is_joining: bool) -> &'static str {
     if is_joining { "e" } else { "2" }
 }
 
-/// Returns the value of that entry, or `None` if `member` is not a replica.
+/// Returns the value of the entry `store`, or `None` if `member` is not a replica.
 pub(crate) fn entry(member: &Member) -> Option<&str> {
     member.metadata.get(KEY).filter(|value| value.len() == 1)
 }
 
-/// Builds a `LivePeer` from a member's metadata and the status that its current process has
-/// reported in `heard`. Returns `None` if the member is not a replica.
+/// Builds a `LivePeer` from a member's metadata and its report in `heard`. A report from another
+/// run of the member is ignored. Returns `None` if the member is not a replica.
 pub(crate) fn peer<'a>(
     member: &'a Member,
     heard: &'a BTreeMap<NodeId, PeerReport>,

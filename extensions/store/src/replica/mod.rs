@@ -1,26 +1,35 @@
-//! [`Replica`]: one node's copy of the store. It has three parts, and none of them knows it.
+//! [`Replica`]: one node's copy of the store. `roster` has the rules for the set of replicas, and
+//! `sync` has the protocols between them. This module makes their results durable.
+//!
+//! A replica has three parts, none of which refers back to `Replica`:
 //!
 //! | part | job |
 //! |---|---|
 //! | [`Disk`] | calls the storage, and notices when it fails, hangs or is slow |
 //! | [`Documents`] | keeps the indexes, the read cache and the watchers in step with the storage |
-//! | [`ReplicaStanding`] | saves the replica's place in the group, and knows the other replicas |
+//! | [`ReplicaStanding`] | saves the roster and the purge state, and records what peers report |
 //!
-//! The documents and the standing both use the disk, and do not know each other.
-//! `Replica` has the operations that need several parts: [`writing`], [`purging`], [`reading`],
-//! [`amending`] the saved state, and reporting the replica's [`condition`].
+//! The documents and the standing both use the disk, and do not know each other. But some decisions
+//! need both. Suppose that C has missed the purge of a deleted key, and sends its old document to
+//! A. Only A's standing knows that C may have missed a purge, and only A's index shows that A lacks
+//! the key. If either part decided alone, A would bring the key back or refuse harmless documents.
 //!
-//! Once the store is closed, the node may go on, but the replica treats it as ended. The *counters*
-//! are the numbers that users read as [`Stats`].
+//! So each part keeps its own invariants, and `Replica` has the operations that need several parts:
+//! [`writing`], [`purging`], [`reading`], [`amending`] the saved state, and reporting the replica's
+//! [`condition`].
+//!
+//! A user can close the store while its node goes on. The replica then behaves as if the node had
+//! ended. The *counters* are the numbers that users read as [`Stats`].
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 //!
 //! # Order of locks
 //!
-//! Each part lists its own locks. Between the parts, these rules hold:
+//! Each part lists its own locks. The documents' `fence` keeps writes and purges apart, and the
+//! standing's `saving` is held while the saved state changes. Between the parts, these rules hold:
 //!
-//! 1. A user's write first takes its permit from the disk's queue. Every write then takes its
-//!    memory from the documents, and only then the standing's `saving` or the documents' `fence`.
+//! 1. A user's write first takes its permit from the disk's queue. Every write then reserves its
+//!    share of the documents' memory, and only then takes `saving` or `fence`.
 //! 2. No task holds both `fence` and `saving`. Either may be held while a mutex of any part is
 //!    taken.
 //! 3. No other lock is taken while `counters` is held.
@@ -131,8 +140,8 @@ impl Replica {
         self.disk.node()
     }
 
-    /// Returns [`Replica::node`] at the start of a user's operation, and sometimes yields first.
-    /// The operation may finish without waiting, so a loop of operations would starve other tasks.
+    /// Returns [`Replica::node`] at the start of a user's operation, and sometimes yields first. An
+    /// operation may finish without waiting, so a loop of them would otherwise starve other tasks.
     pub(crate) async fn node_for_user(&self) -> Result<Node, Failure> {
         self.runtime().cooperate().await;
         self.node()

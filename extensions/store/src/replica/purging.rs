@@ -1,4 +1,20 @@
-//! Removes tombstones that are no longer needed, and documents that others have deleted.
+//! Removes entries from the local storage: the tombstones of a purge, and the zombies of a joining
+//! replica (PROTOCOL.md §6.5.3, §6.5.6). The callers in `sync` choose the entries.
+//!
+//! Either removal can race with a write:
+//!
+//! - C sends `k` to A, and the message is delayed. A user deletes `k`, and A purges the tombstone.
+//!   The message arrives, no tombstone wins over it, and `k` is back.
+//! - C was forgotten, and has missed the purge of `k`. It joins again, and searches its index for
+//!   *zombies*, the old documents that a voter lacks. A copy of `k` that is still on its way to C's
+//!   disk escapes that search, and spreads once C votes.
+//!
+//! The invariant is that a write is either in the index before a removal begins, or is checked
+//! against that removal's sequence numbers or GC watermark.
+//!
+//! So each removal holds the *fence*, the lock that excludes all writes of documents. A purge first
+//! records the sequence numbers below which it refuses messages, and only then removes its
+//! tombstones. Zombie removal first raises the watermark, and then waits for the running writes.
 //!
 //! The [glossary](crate::glossary) defines the terms.
 
@@ -21,11 +37,11 @@ impl Replica {
     }
 
     /// Purges tombstones that all participants have held. From now on, a node's messages are
-    /// refused as stale if their sequence number is below its entry in `seqnos` (PROTOCOL.md
-    /// §6.5.3).
+    /// refused as stale if their sequence number is below its entry in `seqnos`
+    /// (PROTOCOL.md §6.5.3).
     ///
-    /// Returns the number purged, or `None` without purging if there are too many nodes to track.
-    /// The fence could then not refuse their stale messages, so the tombstones must stay.
+    /// Returns the number of tombstones that were purged. Returns `None` and purges nothing if the
+    /// fence cannot track so many nodes.
     pub(crate) async fn purge(
         self: &Arc<Self>,
         keyspace: &str,
@@ -37,6 +53,7 @@ impl Replica {
 
         let purge = async move {
             let mut removing = replica.documents.begin_removing().await;
+            // If the fence cannot refuse the delayed messages, only the tombstones can stop them.
             if !removing.require_seqnos(seqnos, |node| replica.standing.is_live(node)) {
                 return Ok(None);
             }
@@ -57,9 +74,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Drops the `documents` stamped at or before `horizon`, which others may have deleted and
-    /// purged while this replica was not a voter (PROTOCOL.md §6.5.6). Drops nothing unless
-    /// the replica is still joining. Returns the number dropped.
+    /// Drops those of `documents` that are stamped at or before `horizon`, because the voters may
+    /// have deleted and purged them without this replica (PROTOCOL.md §6.5.6). Drops nothing unless
+    /// the replica is still joining. Returns the number of documents that were dropped.
     pub(crate) async fn drop_zombies(
         self: &Arc<Self>,
         keyspace: &str,
@@ -75,10 +92,12 @@ impl Replica {
             if !replica.standing.is_joining() {
                 return Ok(0);
             }
+            // A later document is not known to be purged, so it may be a write that has not spread.
             documents.retain(|(_, version)| version.stamp <= horizon);
 
-            // One of them may be a write that only a sick voter could give back, so the replica
-            // no longer counts as vetted.
+            // The vetting mark claims that this replica has all `LocalQuorum` writes of its data
+            // centre. A dropped document may be such a write, so the mark is voided first
+            // (PROTOCOL.md §6.8.5).
             if !documents.is_empty() && !replica.standing.load_vetting().await?.is_empty() {
                 replica.standing.save_vetting(Bytes::new()).await?;
             }

@@ -1,5 +1,13 @@
 //! Reads documents from the storage in parts that fit into a message.
 //!
+//! Suppose that B asks A for 1,024 keys whose values have 1 MiB each. One read of all would take 1
+//! GiB of A's memory, for an answer that no message can carry. And if A's disk hangs, B would wait
+//! for A although it could copy from C.
+//!
+//! So a read stops with the document that reaches a limit of bytes, and the caller asks again for
+//! the remaining keys. A read that has taken `timeout` goes on only if the storage still completes
+//! a write, which tells a slow disk from a hung one.
+//!
 //! The [glossary](crate::glossary) defines the terms.
 
 use futures_lite::future::or;
@@ -43,9 +51,11 @@ impl Replica {
         Ok(found)
     }
 
-    /// Awaits one of the reads for a message. A replica that catches up uses one peer at a time, so
-    /// it must not wait for a hung disk as long as it would for a slow link. A read that is late
-    /// goes on if the storage still takes a write (PROTOCOL.md §6.4.6).
+    /// Awaits `read`, which is one call of the storage. Once that has taken `timeout`, tests the
+    /// storage with a small write, and fails if that write fails or hangs too (PROTOCOL.md §6.4.6).
+    ///
+    /// A peer that catches up copies from one replica at a time, and allows much time for a slow
+    /// link. This early error lets it turn to another replica.
     pub(crate) async fn read_part<T>(
         &self,
         read: impl Future<Output = Result<T, StorageError>>,
@@ -59,9 +69,10 @@ impl Replica {
         or(read, hung).await
     }
 
-    /// Converts `found` to wire documents for background replication and exchanges, skipping
-    /// missing keys. It also skips documents stamped near the future limit of receivers: a receiver
-    /// with a slightly slower clock would refuse the whole batch (PROTOCOL.md §6.2.3).
+    /// Converts `found` to wire documents for background replication and exchanges, and skips the
+    /// missing keys. Also skips a document whose stamp is nearly as far in the future as receivers
+    /// accept, because a receiver with a slightly slower clock would refuse the whole batch
+    /// (PROTOCOL.md §6.2.3).
     pub(crate) fn docs(&self, found: &[(Key, Option<Document>)]) -> Result<Vec<Doc>, Failure> {
         let stamp_max = later(self.node()?.now().wall, STAMP_SENT_MAX);
         let sendable = found.iter().filter(|(_, document)| {

@@ -1,9 +1,15 @@
-//! [`repair`]: fixes a storage that holds timestamps from a very wrong clock (PROTOCOL.md
-//! §6.7).
+//! [`repair`]: fixes a storage that holds timestamps from a very wrong clock (PROTOCOL.md §6.7).
 //!
-//! The greater version of a key wins, and peers refuse stamps that are far in the future. So a
-//! document with such a stamp cannot spread, and no peer's write replaces it. To *restamp* it is to
-//! give it a current stamp. The ledger can need that too.
+//! Suppose that A runs alone with a clock that is a year ahead, and writes `k`. The clock is then
+//! corrected, and B joins. B refuses stamps that are over a day ahead, so `k` cannot spread. And
+//! the greater version wins, so no write of `k` on B replaces it on A. The two replicas differ for
+//! a year. A GC watermark from that clock makes peers refuse A's ledger in the same way.
+//!
+//! A finished repair has lost no value, and has changed no document with an acceptable stamp.
+//!
+//! It runs while the store is closed. It resets the impossible values in the ledger, and *restamps*
+//! each document that is too far ahead: the document gets a current stamp. Within a keyspace, the
+//! restamped documents keep their order.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 

@@ -1,8 +1,11 @@
-//! Runs work in tasks of the node, so that it does not depend on a caller's future.
+//! Runs work in tasks of the node, so that the work does not depend on a caller's future.
 //!
-//! A user may stop polling a future, or drop it. Work in that future would then stop halfway, and
-//! could hold a lock or the storage for ever. A task of the node is always polled, and ends with
-//! the node. Waiting for its result must not keep the node alive.
+//! A user may stop polling a future, or drop it. A write in that future could then stop between the
+//! storage and the index, or hold a lock for ever. A task of the node is always polled, and ends
+//! with the node.
+//!
+//! A caller that waits for the task's result holds no handle to the node, because that would keep
+//! the node alive.
 
 use chinwag::Node;
 use futures_lite::future::or;

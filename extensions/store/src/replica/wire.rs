@@ -1,10 +1,21 @@
-//! The messages between replicas, and the validation of received ones (PROTOCOL.md §6.6.1).
+//! The messages between replicas, and the validation of received ones (PROTOCOL.md §6.6.1, §6.6.2).
+//!
+//! Replicas trust each other, but a peer can have a bug or a wrong clock. Suppose that C sends A a
+//! document of `k` with the greatest possible stamp. If A stored it, A could never write `k` again.
+//!
+//! The invariant is that a number from a peer is used only after it was checked against the
+//! receiver's own clock and limits. So a stamp, a ballot or a roster arrives as a `Raw` type, which
+//! gives out its value only through a check. One invalid field refuses the whole message, with an
+//! error that names the field.
 //!
 //! - A type `ArchivedX` is an `X` as it lies in a received message, and its method `check`
 //!   validates it.
 //! - A *motion* is a Paxos request about the next roster.
-//! - A message's *freshness* is its evidence that its documents were read after the latest purge.
-//! - Peers compare a hash of the fields' names, so a renamed field has `#[layout(rename)]`.
+//! - A message's *freshness* is its evidence that its documents were read after the latest purge:
+//!   the sender's sequence number, or else a *purge token*, which is the receiver's count of
+//!   purges.
+//! - Peers compare a hash of the fields' names, so a renamed field keeps its former name in
+//!   `#[layout(rename)]`.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -27,18 +38,19 @@ use crate::roster::raw::{Bounds, RawClock, RawCounter, RawStamp};
 pub(crate) use crate::roster::raw::{Invalid, Seqno};
 use crate::roster::{RawRoster, Roster, StorageId};
 
-/// The sender information in every message with documents, not yet validated. The receiver uses it
-/// to refuse documents that could revive purged keys.
+/// The freshness in every message with documents, not yet validated. The receiver uses it to refuse
+/// documents that could revive purged keys.
 #[message]
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RawFreshness {
     #[layout(rename = "turn")]
     pub(crate) seqno: Seqno,
-    /// The number (generation) of the latest missed purge that the sender has cleaned up after.
+    /// The sender's generation. If the receiver has saved a greater one for the sender, the sender
+    /// has missed a purge (PROTOCOL.md §6.5.9).
     #[layout(rename = "cleansed")]
     pub(crate) generation: RawCounter,
-    /// The receiver's purge counter, echoed from its latest `Stale` reply to prove that the
-    /// documents were read again since. The default if there was no such reply.
+    /// The token from the receiver's latest `Stale` reply, which proves that the documents were
+    /// read again since. It has the default value if there was no such reply.
     #[layout(rename = "ticket")]
     pub(crate) token: PurgeToken,
 }
@@ -52,7 +64,7 @@ pub(crate) struct PurgeToken {
     pub(crate) purges: u64,
 }
 
-/// A validated [`RawFreshness`]: the sender information of a message with documents.
+/// A validated [`RawFreshness`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Freshness {
     pub(crate) seqno: Seqno,
@@ -60,6 +72,7 @@ pub(crate) struct Freshness {
     pub(crate) token: PurgeToken,
 }
 
+/// A document with its key. `node` is the id of its writer, and a tombstone has no `value`.
 #[message]
 #[derive(Clone, Debug)]
 pub(crate) struct Doc {
@@ -93,8 +106,8 @@ pub(crate) struct Replicate {
 pub(crate) enum ReplicateReply {
     /// The documents are stored durably, except for `newer` keys that already had a newer version.
     Kept { newer: u32 },
-    /// Refused: the sender read the documents before it confirmed a purge. It must read them again,
-    /// and resend them with `token`.
+    /// Nothing was stored, because the sender read the documents before it confirmed a purge. It
+    /// must read them again, and resend them with `token`.
     Stale {
         #[layout(rename = "ticket")]
         token: PurgeToken,
@@ -102,7 +115,7 @@ pub(crate) enum ReplicateReply {
     /// Some documents were refused because they may be older than a purged tombstone. The sender is
     /// not a voter of the receiver's roster, or has missed a purge.
     Forgotten,
-    /// Refused: the receiver has reached its limit of keyspaces.
+    /// Nothing was stored, because the receiver has reached its limit of keyspaces.
     Full,
 }
 
@@ -151,6 +164,7 @@ pub(crate) struct Compare {
 #[message]
 #[derive(Clone)]
 pub(crate) enum Compared {
+    /// The sums of the range's 16 subranges, in order.
     Children(Vec<u64>),
     /// The entries of the range, each as key hash, timestamp and writer's node id.
     Listed(Vec<(u64, u64, u64)>),
@@ -230,11 +244,13 @@ pub(crate) struct Confirm {
 
 #[message]
 pub(crate) struct Confirmed {
+    /// Whether the responder durably holds the tombstones or something newer, and confirms.
     pub(crate) is_held: bool,
-    /// The responder's purge counter if it refused the request as predating a purge. The caller
-    /// echoes it in a retry.
+    /// The responder's purge token, if it has refused the request as stale. The caller echoes the
+    /// token in a retry.
     pub(crate) stale: Option<PurgeToken>,
-    /// The responder's sequence number. Documents that it reads from now on have a later one.
+    /// The responder's sequence number. Each message whose documents it reads from now on has a
+    /// greater one.
     #[layout(rename = "origin")]
     pub(crate) freshness: RawFreshness,
     #[layout(rename = "roster")]
@@ -251,8 +267,9 @@ pub(crate) struct Purge {
     pub(crate) seqnos: Vec<(u64, Seqno)>,
 }
 
-/// A request to say which of these tombstones a participant holds (PROTOCOL.md §6.5.8). The reply
-/// is `None` if the receiver neither is that participant nor has receipts of it.
+/// A request to say which of these tombstones the participant with this `id` and `storage` holds
+/// (PROTOCOL.md §6.5.8). The reply is `None` if the receiver is not that participant, and has no
+/// receipts from it either.
 #[message(name = "receipts", reply = Option<ReceiptsReply>, idempotent)]
 pub(crate) struct AskReceipts {
     pub(crate) id: u64,
@@ -310,8 +327,8 @@ pub(crate) enum Motion {
     /// Asks for a promise to accept no lower ballot. `removes` is the voter that the proposer wants
     /// to remove, if any.
     Prepare { ballot: u64, removes: Option<NodeId> },
-    /// Asks to accept `next` as the next roster. `gone` lists the voters that the proposer takes
-    /// for forgotten, or for running with another storage.
+    /// Asks to accept `next` as the next roster. `gone` lists the voters that, as far as the
+    /// proposer knows, were forgotten or run with another storage.
     Accept { ballot: u64, next: Roster, gone: BTreeSet<NodeId> },
 }
 
@@ -386,7 +403,7 @@ impl ArchivedAgreed {
 }
 
 impl ArchivedRawFreshness {
-    /// Validates the sender information of a request.
+    /// Validates the freshness of a request.
     pub(crate) fn check(&self) -> Result<Freshness, Invalid> {
         Ok(Freshness {
             seqno: self.seqno.check(),
@@ -395,16 +412,16 @@ impl ArchivedRawFreshness {
         })
     }
 
-    /// Validates the sender information of a reply. `asked` is the local token (purge counter) from
-    /// when the request was sent. It applies to the reply, whose documents were read later.
+    /// Validates the freshness of a reply. `asked` is the local purge token from when the request
+    /// was sent. The reply counts as echoing that token, because its documents were read later.
     pub(crate) fn check_answer(&self, asked: PurgeToken) -> Result<Freshness, Invalid> {
         Ok(Freshness { token: asked, ..self.check()? })
     }
 }
 
 impl ArchivedPurgeToken {
-    /// Decodes the token (an echoed purge counter) without validating it. The replica that issued
-    /// the token checks it in `PurgeFence::admits`.
+    /// Decodes the token without validating it. The replica that issued the token checks it in
+    /// `PurgeFence::admits`.
     pub(crate) fn check(&self) -> PurgeToken {
         PurgeToken { epoch: self.epoch.to_native(), purges: self.purges.to_native() }
     }

@@ -1,9 +1,31 @@
 //! Stores the writes of local users, and the documents that peers send.
 //!
-//! A document that would revive a purged key must be refused. So a write holds the fence, through
-//! [`Storing`].
+//! Once the tombstone of a deleted key `k` is purged, nothing on A wins over an old document of
+//! `k`. Such a document can still reach A in two ways:
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! - C sent it before the delete, and the message was delayed.
+//! - C was forgotten, missed the delete and the purge, and has returned.
+//!
+//! A cannot simply refuse old documents. C may have taken a write behind a partition, and hold its
+//! only copy.
+//!
+//! The invariant is that A stores no document which revives a purged key, and yet accepts the
+//! writes for which purges wait. PROTOCOL.md §6.5.9 and §6.10.4 have the limits of that.
+//!
+//! So A checks a peer's message twice:
+//!
+//! 1. A refuses the whole message as *stale* if C read the documents before it confirmed a purge. C
+//!    then reads them again (§6.5.2).
+//! 2. If C may have missed a purge, A leaves out the documents up to the GC watermark. It makes an
+//!    exception for C's *unsettled* writes, which C has made itself and has neither handed over nor
+//!    lost by a deregistration (§6.5.5).
+//!
+//! A local write needs neither check, because it gets a version above the watermark. It first waits
+//! for a *permit* from the disk's queue. Both kinds of write then reserve *room*, which is memory
+//! for documents that wait for the storage. From its checks until it is in the index, a write holds
+//! the *fence* through [`Storing`]. That lock keeps purges out.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,22 +51,25 @@ use crate::storage::any::StorageError;
 
 /// A local write that is durable.
 pub(crate) struct LocalWrite {
-    /// The freshness and the summary with which to replicate it, from before it got its versions.
+    /// The sequence number and the summary to send with the write. Both were taken before the write
+    /// got its versions.
     pub(crate) sent_with: (RawFreshness, ReplicaSummary),
     pub(crate) documents: Vec<(Key, Document)>,
-    /// The ascending positions of the batch's values that were left out.
+    /// The positions in the batch of the values whose callers had stopped waiting, in ascending
+    /// order. Those values were not stored.
     pub(crate) cancelled: Vec<usize>,
 }
 
 /// The outcome of a local write that has met no error.
 pub(crate) enum WriteOutcome<T> {
     Stored(T),
-    /// The local clock seems wrong, so the batch has got no versions. The readings of the peers'
-    /// clocks may be outdated instead.
+    /// The local clock seems wrong, so the batch has got no versions. The caller may try again with
+    /// fresh readings of the peers' clocks, because the old readings may be at fault.
     WrongClock(Batch),
 }
 
-/// The replica that sent some documents, with its status from before it read them.
+/// The replica that has sent some documents, with its sequence number and its summary from before
+/// it read them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sender {
     pub(crate) id: NodeId,
@@ -54,8 +79,10 @@ pub(crate) struct Sender {
 
 impl Replica {
     /// Waits for the permit of a local user's `batch`, assigns its versions, and stores it durably
-    /// (PROTOCOL.md §6.1.7, §6.2.2). Then calls `on_stored` with the documents, even if the user
-    /// has stopped waiting since they got their versions. In that case its result is dropped.
+    /// (PROTOCOL.md §6.1.7, §6.2.2). Then calls `on_stored` with the documents.
+    ///
+    /// A write that has its versions finishes even if the user stops waiting. `on_stored` is then
+    /// still called, and its result is dropped.
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         name: &str,
@@ -77,14 +104,16 @@ impl Replica {
             Ok(WriteOutcome::Stored((kept, result)))
         };
 
-        // Passed by value, this future would take its size three times in each waiting write.
+        // This future is pinned here, because passing it by value would store it three times in
+        // each waiting write.
         let with_permit = pin!(async {
             let hash = |(key, _): &(Key, Option<Bytes>)| hash_in_keyspace(name, key);
             let entered = caller.enter(len as usize, &mut batch.values.iter().map(hash));
             match entered {
                 Entered::Begun(permit) => self.with_room(len, write(batch, permit)).await,
                 Entered::Waiting(place) => {
-                    // Wait in a node task: a caller that stops polling would keep its permit.
+                    // The write waits in a task of the node, because a caller that stops polling
+                    // would get the permit and never give it back.
                     let replica = self.clone();
                     let queued = async move {
                         let permit = place.permit().await;
@@ -107,13 +136,15 @@ impl Replica {
         // This replica may be the only one with the write, so purges must wait for it from now on.
         self.become_participant().await?;
 
-        // The fence is held, so no purge happens between taking the freshness and reading the
-        // index.
+        // `storing` holds the fence, so no purge comes between taking the sequence number and
+        // choosing the versions from the index.
         let storing = self.documents.begin_storing(keyspace).await?;
         let freshness = self.standing.freshness(None)?;
         let sent_with = (freshness, self.standing.summary());
 
         let wall = self.node()?.now().wall;
+        // A stamp that is far ahead could not spread, and one far behind would lose to older
+        // writes.
         if self.standing.is_clock_wrong()? {
             return Ok(WriteOutcome::WrongClock(batch));
         }
@@ -160,20 +191,22 @@ impl Replica {
         self.disk.unless_stalled(pin!(self.with_room(len, write))).await??
     }
 
-    /// Saves the session of a sender whose documents arrive before its list of participants. They
-    /// could otherwise be deleted and purged without it (PROTOCOL.md §6.10.2).
+    /// Saves the session of a sender whose documents arrive before its list of participants.
+    /// Otherwise this replica could confirm a purge of these keys that does not wait for the sender
+    /// (PROTOCOL.md §6.10.2).
     async fn save_session_of(&self, sender: &Sender) -> Result<(), Failure> {
         let participant = sender.summary.replica_id(sender.id);
         let session = sender.summary.session;
         if session > self.standing.state().participants().record(participant).session {
             let records = vec![(participant, SessionRecord::of_session(session))];
-            // The future is boxed, because it is rare and would enlarge that of every write.
+            // This case is rare, and without the box it would enlarge the future of every write.
             Box::pin(self.amend(|state| state.handle_records(records))).await?;
         }
         Ok(())
     }
 
-    /// Refuses a stale message whole. Of any other, stores the documents that cannot revive a key.
+    /// Stores those of a peer's `documents` that cannot revive a purged key. Stores none if the
+    /// message is stale.
     async fn screen_and_store(
         &self,
         sender: Sender,
@@ -182,10 +215,12 @@ impl Replica {
     ) -> Result<ReplicateReply, StorageError> {
         let storing = self.documents.begin_storing(keyspace).await?;
         let epoch = self.standing.epoch();
+        // The sender read the documents before it confirmed a purge, so they may be deleted by now.
         if let Some(token) = storing.token_if_stale(sender.id, &sender.freshness, epoch) {
             self.counters().stale += 1;
             return Ok(ReplicateReply::Stale { token });
         }
+        // Peers may exceed the users' limit of keyspaces, because each replica checks that alone.
         if !storing.ensure_keyspace(KEYSPACES_HELD_MAX) {
             return Ok(ReplicateReply::Full);
         }
@@ -194,12 +229,14 @@ impl Replica {
         let received = documents.len();
         let state = self.standing.state();
         let generation = sender.freshness.generation;
+        // The watermark applies only to a sender that may have missed a purge.
         if let Some(watermark) = state.watermark_for(sender.id, &sender.summary, generation) {
             documents.retain(|entry| !could_revive(entry, watermark, &sender, &state, &storing));
         }
         let has_refused_some = documents.len() < received;
 
         storing.store_missing(documents).await?;
+        // The sender must not count this replica as a holder of documents that it has refused.
         if has_refused_some {
             self.counters().forgotten += 1;
             return Ok(ReplicateReply::Forgotten);
@@ -225,7 +262,8 @@ impl Replica {
             return self.finish_inline_or_in_task(work_holding(room)).await;
         }
 
-        // Wait in a node task: a caller that stops polling would block the semaphore's queue.
+        // The write waits in a task of the node, because a caller that stops polling would block
+        // the semaphore's queue.
         let replica = self.clone();
         let queued = async move {
             let room = replica.documents.reserve_room(len).await?;
@@ -268,11 +306,14 @@ fn could_revive(
     if storing.version(key) >= Some(document.version) {
         return false;
     }
-    // An old copy deregisters its sessions only once it has noticed what it is (§6.5.9).
+    // The sender is an old copy: it was restored from before a purge, and has lost that purge's
+    // tombstones. Its sessions look unsettled until it notices that, so they prove nothing
+    // (§6.5.9).
     if state.accuses(sender.id, &sender.summary, sender.freshness.generation) {
         return true;
     }
-    // An unsettled write may be the only copy, and refusing it would lose it (§6.10.4).
+    // An unsettled write may be the only copy, and refusing it would lose it (§6.10.4). Any other
+    // document may be one whose tombstone was purged.
     !state.is_unsettled_at(sender.id, &sender.summary, document.version)
 }
 

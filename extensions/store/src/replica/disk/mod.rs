@@ -1,16 +1,24 @@
 //! [`Disk`]: the replica's access to its storage, and the health of that storage.
 //!
-//! - An *error* is the result of one call. The storage has then *failed*, which lasts, as it does
-//!   after a long [`stall`]. The node is not ready meanwhile.
-//! - A *probe* is a small write that only tests whether the storage works.
-//! - The replica is *closed* once it has given up its handle to the storage.
+//! One call says little about that health. Suppose that A's disk is full: a put fails, and the next
+//! read succeeds. If each call decided, A would flap between ready and unready, and attract writes
+//! that it cannot save.
+//!
+//! So one call that returns an error puts the storage into a lasting *failure*, during which the
+//! node is not ready. A long [`stall`], in which writes wait and none completes, has the same
+//! effect. Only a successful *probe* ends a failure. That is a small write which the module
+//! `condition` makes to test the storage.
+//!
+//! A call must not depend on its caller either. Suppose that a user begins a read on A, and stops
+//! polling it. If that future held the storage, the file would stay open after A's node has ended.
+//! So calls that have to wait run in tasks of the node.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 //!
 //! # Invariants
 //!
-//! - The store is closed once [`Disk::release`] has run. New calls fail from then on, and the
-//!   storage is dropped when the last running call ends.
+//! - The store is *closed* once [`Disk::release`] has given up the disk's handle to the storage.
+//!   New calls fail from then on, and the storage is dropped when the last running call ends.
 //! - Once the storage has made a call wait, reads run in tasks of the node. Writes must do so too,
 //!   which is up to the caller. So no user's future keeps the storage open after the node's end.
 //! - Once the replica is open, every write passes [`Disk::tracked`]. That is how [`stall`] notices
@@ -54,7 +62,7 @@ use stall::Writes;
 pub(crate) struct Disk {
     me: NodeId,
     node: WeakNode,
-    /// The store's `timeout`, from which a write counts as late.
+    /// The store's `timeout`. A write that takes this long is late.
     timeout: Duration,
     /// The open storage, or `None` once the store is closed.
     storage: Arc<Mutex<Option<Arc<OpenStorage>>>>,
@@ -180,8 +188,8 @@ impl Disk {
     }
 
     /// Runs `call` on the storage, and records its outcome. Once any call has had to wait, calls
-    /// run in node tasks: a caller's future that held the storage would keep its file open after
-    /// the node has ended.
+    /// run in tasks of the node, because a caller's future that held the storage would keep its
+    /// file open after the node has ended.
     pub(super) async fn call<T: Send + 'static>(
         &self,
         call: impl FnOnce(&OpenStorage) -> BoxFuture<Result<T, StorageError>> + Send + 'static,
@@ -193,6 +201,7 @@ impl Disk {
             Some(call(&storage).await)
         });
 
+        // A storage in memory answers at once, which saves the task.
         if !self.has_waited() {
             if let Some(result) = calling.as_mut().now_or_never() {
                 return self.note_result(result.ok_or_else(closed_error)?);
@@ -205,9 +214,9 @@ impl Disk {
         self.note_result(result.ok_or_else(closed_error)?)
     }
 
-    /// Returns the `result` of a call of the storage unchanged, for the caller to handle. An error
-    /// is counted, puts the storage into failure, and fails the condition. Logs the first error in
-    /// a row, and the next success unless the storage must be reopened.
+    /// Records the `result` of a call of the storage, and returns it unchanged. An error is
+    /// counted, puts the storage into failure, and fails the replica's condition in the node's
+    /// readiness.
     pub(super) fn note_result<T>(
         &self,
         result: Result<T, StorageError>,

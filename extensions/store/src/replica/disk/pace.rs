@@ -1,8 +1,13 @@
-//! [`ReadPace`]: the number of keys that one read of a page asks the storage for.
+//! [`ReadPace`]: the number of keys that one read of a page asks the storage for
+//! (PROTOCOL.md §6.1.9).
 //!
-//! A storage with its own `get_some` may run one call at a time, and take long for each key. The
-//! read of a whole page would then hold up the writes until they fail. So the limit follows the
-//! time that reads take.
+//! Suppose that A's storage has its own `get_some`, runs one call at a time, and needs 10 ms for
+//! each key. B asks A for a page of 1,024 keys. One read of them all would take 10 s, and the
+//! writes that wait behind it would fail. But a small fixed limit would waste calls on a fast
+//! storage.
+//!
+//! So the limit is the number of keys that the storage, at its latest speed, reads in a sixteenth
+//! of `timeout`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -10,7 +15,7 @@ use std::time::Duration;
 use crate::model::limits::BATCH_MAX;
 use crate::storage::READ_MAX;
 
-/// A limit between `READ_MAX` and `BATCH_MAX` keys, which starts at the former.
+/// A limit of keys, which starts at `READ_MAX` and stays between that and `BATCH_MAX`.
 pub(crate) struct ReadPace {
     keys_max: AtomicUsize,
     /// The time that one read should take at most.

@@ -1,13 +1,20 @@
-//! [`WriteQueue`]: the users' writes that wait for room at the storage (PROTOCOL.md §6.1.7). They
-//! have no version yet, so one whose caller gives up costs nothing.
+//! [`WriteQueue`]: the users' writes that wait for their turn at the storage (PROTOCOL.md §6.1.7).
 //!
-//! - The *window* is the number of bytes that may be at the storage at once. A write waits for a
-//!   [`Permit`], its share of the window.
-//! - A write's *ticket* is its number in the order of arrival.
-//! - A *background batch* is one of replication or of an exchange, for which no user waits. It does
-//!   not wait here, but takes its size from the window.
+//! Suppose that a program on A starts 10,000 writes at once, and A's disk needs a minute for them.
+//! If all went to the storage, a write that B replicates to A would wait behind them, and time out.
+//! The disk would also go on saving writes whose callers have long given up.
 //!
-//! The [`Policy`] makes all decisions. This file gives it the time, and wakes the writes.
+//! So only a *window* of bytes may be at the storage at once, and a user's write waits here for a
+//! [`Permit`], its share of that window. A write begins only if it fits into the window, or if no
+//! other is running. A waiting write has no version yet, so it has no effect if its caller gives
+//! up.
+//!
+//! The writes of peers do not wait here. But the window also sets the size of a *background batch*
+//! while the disk is busy. That is a batch of replication or of an exchange, for which no user
+//! waits.
+//!
+//! The [`Policy`] makes all decisions, and knows each write by its *ticket*, its place in the order
+//! of arrival. This file gives the policy the time, and wakes the writes.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -55,7 +62,7 @@ impl WriteQueue {
         CallerGuard { queue: self, ticket: None }
     }
 
-    /// Returns the sizes for a new series of batches for which no user waits.
+    /// Begins a series of background batches. The result chooses the size of each.
     pub(crate) fn background(&self) -> Background<'_> {
         Background { queue: self, previous: Mutex::default() }
     }
@@ -65,7 +72,8 @@ impl WriteQueue {
         lock(&self.state).policy.handle_completion(completion, now);
     }
 
-    /// Records a peer's write, with which `load` bytes had begun.
+    /// Records a peer's write that has just been stored. `load` is the bytes of all writes that
+    /// were running when it `began`, its own included.
     pub(crate) fn note_write_of_peer(&self, load: usize, began: Instant) {
         let took = self.now().since(began);
         lock(&self.state).policy.handle_write_of_peer(load, took);
@@ -77,7 +85,7 @@ impl WriteQueue {
             && let Some(start) = state.policy.poll_start(self.now())
         {
             let waiter = state.waiting.remove(&start.ticket).expect("each write has its sender");
-            // A permit that is no longer wanted takes the lock when it is dropped.
+            // The lock is released first, because an unwanted permit takes it when it is dropped.
             drop(state);
             drop(waiter.send(Permit { queue: self.clone(), start }));
             state = lock(&self.state);
@@ -119,7 +127,7 @@ impl CallerGuard<'_> {
         }
     }
 
-    /// Ends the wait of a caller that gets its result.
+    /// Drops the guard of a caller that has got its result, and so has not given up.
     pub(crate) fn finish(mut self) {
         self.ticket = None;
     }
@@ -151,7 +159,8 @@ impl QueuePlace {
 impl Drop for QueuePlace {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.state);
-        // A write with a permit is no longer listed. Any other may have held up later ones.
+        // A write that has got its permit is no longer listed. One that still waits may have held
+        // up later writes, which can begin now.
         if let Some(_dropped_outside_the_lock) = state.waiting.remove(&self.ticket) {
             state.policy.cancel(self.ticket);
             self.queue.admit(state);
@@ -173,7 +182,7 @@ impl Permit {
         self.queue.admit(state);
     }
 
-    /// Gives back the permit of a write that was stored.
+    /// Gives back the permit of a write that was stored, and records the time that it took.
     pub(crate) fn finish(self) {
         let now = self.queue.now();
         lock(&self.queue.state).policy.handle_stored(self.start, now);

@@ -1,12 +1,20 @@
 //! Notices a storage that is hung or too slow, and ends the waits for it (PROTOCOL.md §6.1.5,
 //! §6.1.6).
 //!
-//! - A storage is *stuck* since the last time that a write completed, while other writes wait. It
-//!   is *stalled* once that has lasted too long. A long queue that moves is no stall.
-//! - A storage may complete several writes together. The time since the previous completion is
-//!   taken for their transaction.
-//! - A storage is *slow* if a write has taken `timeout`, and its transaction three quarters of
-//!   `timeout`.
+//! Suppose that A's disk hangs. It returns no error, so A's users would wait for ever, and their
+//! writes would pile up. A time limit for each write is no cure: after a burst, a healthy disk also
+//! keeps the last writes waiting for longer than `timeout`.
+//!
+//! The invariant is that a wait for a hung storage ends, while a long queue that moves fails no
+//! write. So this module measures the time between completions:
+//!
+//! - A storage is *stuck* from its latest completion for as long as writes wait. It is *stalled*
+//!   once that has lasted `timeout`, and waiting and new writes then fail. A caller also fails once
+//!   the same write has been the oldest for `timeout` of its wait.
+//! - A storage may complete several writes together, in one *transaction*. The time since the
+//!   previous completion counts as the time of that transaction.
+//! - A storage is *slow* once a write has taken `timeout`, and its transaction three quarters of
+//!   `timeout`. That makes the node unready, so that calls can go elsewhere.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -25,15 +33,15 @@ use crate::storage::any::StorageError;
 /// The writes that wait for the storage.
 #[derive(Default)]
 pub(super) struct Writes {
-    /// Their numbers, in ascending order.
+    /// The numbers of the waiting writes, in ascending order.
     waiting: VecDeque<u64>,
     /// The number of the latest write.
     latest: u64,
     /// The time since which writes have waited and none has completed.
     stuck_since: Option<Instant>,
-    /// The number of writes that waited at that time.
+    /// The number of writes that waited at `stuck_since`.
     stuck_count: usize,
-    /// The time since which the first of `waiting` has been the first.
+    /// The time since which the oldest waiting write has been the oldest.
     first_since: Option<Instant>,
     /// Whether transactions complete, but take too long.
     are_slow: bool,
@@ -119,6 +127,7 @@ impl Disk {
 
         let mut writes = lock(&self.writes);
         if took < transaction_max {
+            // Even with its time in the queue, this write was quicker than a slow transaction.
             writes.are_slow = false;
         } else if is_slow && !writes.are_slow {
             writes.are_slow = true;
@@ -172,8 +181,8 @@ impl Disk {
         or(async { Ok(work.await) }, self.fail_once_stalled()).await
     }
 
-    /// Fails once the storage has been stuck for `timeout`, or once its oldest write has kept the
-    /// caller waiting that long. Never succeeds.
+    /// Fails once the storage has been stuck for `timeout`, or once the same write has been the
+    /// oldest for `timeout` of the caller's wait. Never succeeds.
     async fn fail_once_stalled<T>(&self) -> Result<T, StorageError> {
         let runtime = self.runtime();
         let began = runtime.now().mono;
@@ -192,7 +201,8 @@ impl Disk {
 
             let next_check = stuck_since.unwrap_or(now).min(blocked_since) + self.timeout;
             runtime.sleep_until(next_check).await;
-            // An ended runtime has no timers. Each sleep would return at once, and this loop spin.
+            // An ended runtime has no timers. Each sleep would return at once, so this loop would
+            // spin.
             if runtime.has_ended() {
                 return std::future::pending().await;
             }

@@ -1,8 +1,12 @@
 //! [`Arriving`]: the versions of the peers' documents that the storage is writing.
 //!
-//! Under load, hedged requests and exchanges bring many documents a second time. Writing them again
-//! would take the time of a disk that has none to spare. So a task *claims* the versions that it
-//! writes, and another task with the same versions waits until that claim ends.
+//! Suppose that A sends `k` to B, whose disk is busy. While that write waits, an exchange with C
+//! brings the same document. Writing it again would take the time of a disk that has none to spare.
+//! But B cannot acknowledge the second copy at once either, because the first write may still fail.
+//!
+//! So a task *claims* the versions that it writes, and each version has at most one claim. Another
+//! task with the same version waits until that claim ends, and then looks in the index. Claims do
+//! not name keys, so two keys with the same version are merely written one after the other.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

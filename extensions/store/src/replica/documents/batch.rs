@@ -1,8 +1,12 @@
 //! [`Batch`]: the values of a local write, and the callers that wait for them.
 //!
-//! A write gets its versions in a task of the node, which outlives its caller. A caller that has
-//! stopped waiting may have written the same key again. So its value is left out unless it has its
-//! version by then (PROTOCOL.md §6.2.6). Such a value is *cancelled*.
+//! A write gets its versions in a task of the node, which outlives its caller. Suppose that a user
+//! on A puts `k = 1`, gives up, and then puts `k = 2` successfully. If the first write got its
+//! version only now, that version would be the greater one, and 1 would replace 2.
+//!
+//! The invariant is that a value gets its version only while its caller waits (PROTOCOL.md §6.2.6).
+//! So a batch has a weak handle to each caller. When it gets its versions, it leaves out the
+//! *cancelled* values, whose callers have stopped waiting.
 
 use std::sync::Weak;
 
@@ -14,7 +18,7 @@ pub(crate) struct Batch {
     /// The keys and their new values. `None` deletes its key.
     pub(crate) values: Vec<(Key, Option<Bytes>)>,
     pub(crate) callers: Callers,
-    /// The number of keyspaces from which this write may not create its own.
+    /// The limit of keyspaces. The write may create its keyspace only if there are fewer.
     pub(crate) keyspaces_max: usize,
 }
 
@@ -22,7 +26,7 @@ pub(crate) struct Batch {
 pub(crate) enum Callers {
     /// One caller has written all values.
     One(Weak<()>),
-    /// The batch is a group, and each value has its own caller.
+    /// The batch combines concurrent writes of single keys, so each value has its own caller.
     Each(Vec<Weak<()>>),
 }
 

@@ -1,8 +1,12 @@
 //! [`Changing`]: the keys in which the storage may be ahead of the index.
 //!
-//! A write reaches the storage before the index. In between, the index cannot tell whether a cached
-//! document is outdated, so reads of that key skip the cache. Keys share a fixed number of
-//! counters, which needs no lock. A collision only sends a read to the storage.
+//! A write reaches the storage before the index. Suppose that a put of `k` is between the two, and
+//! a scan shows its value. A later get finds the previous document in the read cache, and the index
+//! still has that version. The user would see `k` go back in time.
+//!
+//! So a key counts as *changing* from before its write begins until the index has the result, and
+//! reads of such a key skip the cache. Keys share a fixed number of atomic counters, so no lock is
+//! needed. A collision only sends a read to the storage.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

@@ -1,14 +1,24 @@
 //! [`PurgeFence`]: refuses messages that were composed before a purge, because they could revive
 //! deleted keys (PROTOCOL.md §6.5.2).
 //!
-//! - A purge *names* each node that has confirmed it or given receipts for it, with the sequence
-//!   number from which that node's messages reflect the deletes.
-//! - A sequence number begins with the sender's epoch, so the numbers keep rising across a restart
-//!   (§6.5.7).
-//! - A message with a lower number is *stale*, and is refused with a *purge token*: the receiver's
-//!   count of purges. The sender reads the documents again and echoes the token, which proves that
-//!   they are not older than those purges. A token is valid only in the run that has issued it.
-//! - Either its sequence number or its token can admit a message. Both are in its [`Freshness`].
+//! ```text
+//! 1. C takes the sequence number 7, reads `k`, and sends it to A. The message is delayed.
+//! 2. A user deletes `k`. C stores the tombstone, and confirms its purge with the number 9.
+//! 3. A purges the tombstone.
+//! 4. The message arrives. Without the fence, A stores `k`, and the key is back.
+//! ```
+//!
+//! The invariant is that a message is admitted only if its documents were read after its sender
+//! held the tombstones of each purge that has named that sender. A purge *names* each node that has
+//! confirmed it or given receipts for it, with the sequence number of that confirmation or receipt.
+//!
+//! So from step 3 on, A refuses C's messages with a number below 9 as *stale*. A sequence number
+//! begins with the sender's epoch, so the numbers keep rising across a restart (§6.5.7).
+//!
+//! The refusal carries a *purge token*, which is A's count of purges. C reads the documents again
+//! and echoes the token, which proves that it has read them after those purges. A token is valid
+//! only in the run that has issued it. Either the sequence number or the token can admit a message,
+//! and both are in its [`Freshness`].
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -29,7 +39,7 @@ pub(crate) struct PurgeFence {
     purges: u64,
 }
 
-/// The two proofs of which a node's messages need one.
+/// The requirement for one node's messages. Each needs either the sequence number or the token.
 #[derive(Debug, Default)]
 struct Required {
     /// The lowest accepted sequence number.
@@ -51,13 +61,16 @@ impl PurgeFence {
     /// Returns whether a message of `sender` was composed after every purge that named `sender`.
     /// `epoch` is that of the local node.
     pub(crate) fn admits(&self, sender: NodeId, freshness: &Freshness, epoch: u64) -> bool {
+        // The fence has no record of a purge that has named this sender.
         let Some(required) = self.required.get(&sender) else { return true };
+        // The sender already held the tombstones when it read the documents.
         if freshness.seqno >= required.seqno {
             return true;
         }
 
-        // A token overrides the sequence number, so a number that a third node invents costs only
-        // one retry. A token above the count of purges was never issued.
+        // A token overrides the sequence number. So if a faulty coordinator has reported too high a
+        // number for the sender, a message needs only one retry. A token above the count of purges
+        // was never issued.
         let token = freshness.token;
         token.epoch == epoch && (required.purge..=self.purges).contains(&token.purges)
     }
@@ -77,10 +90,11 @@ impl PurgeFence {
         seqnos: Vec<(NodeId, Seqno)>,
         is_live: impl Fn(NodeId) -> bool,
     ) -> bool {
-        // The sum is an upper bound, because `seqnos` can name nodes that the table has. A dropped
-        // node's sequence numbers are not checked until a purge names it again. Its requests are
-        // refused while it is not live, unless it is a leaver (PROTOCOL.md §6.6.1), but no longer
-        // once it returns.
+        // The sum is an upper bound, because `seqnos` can name nodes that the table has.
+        //
+        // A dropped node's sequence numbers are not checked until a purge names it again. The
+        // service refuses that node's requests while it is absent, unless it has left
+        // (PROTOCOL.md §6.6.1). Once the node returns, its messages pass unchecked.
         if self.required.len() + seqnos.len() > NODES_MAX {
             self.required.retain(|node, _| is_live(*node));
         }

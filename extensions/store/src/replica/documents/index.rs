@@ -1,9 +1,17 @@
 //! [`Index`]: the keys and versions of one keyspace in memory, with a Merkle tree of hash sums for
 //! comparing replicas (PROTOCOL.md §6.4.1).
 //!
-//! An *entry* is a key with its version. It stands for a document or a tombstone. Two replicas with
-//! equal sums for a range hold the same entries there, so they descend only into the ranges whose
-//! sums differ.
+//! Suppose that A and B hold a million keys, and B has missed one write. To find that key, they
+//! should neither read their disks nor send each other a million versions.
+//!
+//! An *entry* is a key with its version, and stands for a document or a tombstone. A *range* is an
+//! interval of key hashes, and its *sum* adds up the hashes of its entries. The invariant is that a
+//! sum depends only on the entries, and not on the order in which they arrived. So A and B skip
+//! each range whose sums are equal, and descend only into the others. A write updates the sums at
+//! once, so no tree has to be built for a comparison.
+//!
+//! As in the storage, the greater version of a key wins. Two sorted sets change together with the
+//! tree: the keys that have a value, for listings, and the tombstones by age, for purges.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 

@@ -1,10 +1,18 @@
-//! [`KeyspaceState`]: the in-memory state of one keyspace.
+//! [`KeyspaceState`]: the in-memory state of one keyspace, which chooses the versions of local
+//! writes.
 //!
-//! A new write is later than the watermark, so it wins over a tombstone that another replica still
-//! holds.
+//! The greater version wins, so the clock alone cannot stamp a write. Suppose that B's clock is an
+//! hour ahead, and B writes `k`. A user reads that value on A, and overwrites it. With A's time as
+//! its stamp, the new write would lose to the value that it should replace.
 //!
-//! A local write enters the index only once it is stored. Until then its version is *reserved*, so
-//! that the key's next write gets a greater one.
+//! The invariant is that a new write is later than every version of its key that this replica has
+//! held or given out (PROTOCOL.md §6.2.2). So its stamp is the clock's time, raised if necessary
+//! above each of these:
+//!
+//! - The key's version in the index.
+//! - The GC watermark. The replica may have purged a tombstone that another replica still holds.
+//! - The key's *reserved* version. A local write enters the index only once it is stored, and its
+//!   version is reserved until then.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -23,7 +31,8 @@ pub(crate) struct KeyspaceState {
     /// Whether a storage call failed with an unknown effect, so that the index must be rebuilt
     /// (PROTOCOL.md §6.1.3).
     pub(crate) is_doubtful: bool,
-    /// Whether the index was rebuilt after such a call. Its entries may then not be durable.
+    /// Whether the index was rebuilt after such a call. It may then list documents that the storage
+    /// shows, but has not made durable.
     pub(crate) was_rebuilt: bool,
     /// The latest timestamp of each key's local writes in progress. The key's next write gets a
     /// later one.

@@ -1,7 +1,12 @@
-//! [`Merging`]: the keys that the storage is writing.
+//! [`Merging`]: the keys that the storage is writing. A *merge* here is a call of `Storage::merge`,
+//! which stores documents.
 //!
-//! A read of the storage can show such a write before the index has it. A listing from the index
-//! must not contradict that read, so it asks the storage about these keys.
+//! A write reaches the storage before the index. Suppose that a put of the new key `k` is between
+//! the two. A user gets `k` from the storage, and then lists the keys from the index, which lacks
+//! `k`. The key would seem to have vanished.
+//!
+//! So each merge is listed here from before it begins until the index has its result. A listing
+//! asks the storage about the keys that such a merge creates or deletes.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;

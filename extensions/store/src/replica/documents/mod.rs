@@ -1,7 +1,17 @@
 //! [`Documents`]: the replica's knowledge of the documents in its storage.
 //!
-//! - An index is *doubtful* if a write has failed, and may have taken effect all the same.
-//! - *Room* is a share of the memory for documents that wait for the storage.
+//! The storage has the values. For each keyspace, an *index* in memory has the keys and their
+//! versions. Writes, exchanges and watchers decide from the index, so it must match the storage.
+//!
+//! Suppose that A stores a document of `k` from B, whose clock is an hour ahead. The storage
+//! returns an error, but has kept the document. If A trusted its index, its next write of `k` would
+//! get a lower version. A would acknowledge that write, and the storage would discard it.
+//!
+//! So an index is *doubtful* after a write that has failed but may have taken effect, and is then
+//! read again from the storage.
+//!
+//! The *fence* is the lock that keeps writes and removals apart. *Room* is a share of the limited
+//! memory for documents that wait for the storage.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 //!
@@ -92,7 +102,7 @@ pub(crate) struct Documents {
 }
 
 impl Documents {
-    /// Creates the part without any keyspace. The purge counter starts at `purges`.
+    /// Creates an instance without any keyspace. The purge counter starts at `purges`.
     pub(super) fn new(node: &Node, disk: Arc<Disk>, cache_len: usize, purges: u64) -> Self {
         Self {
             me: node.id(),
@@ -172,8 +182,9 @@ impl Documents {
         lock(&self.keyspace_states).get(keyspace).is_some_and(|state| state.is_doubtful)
     }
 
-    /// Makes the index doubtful, unless the write surely had no effect. Otherwise a replica with a
-    /// full disk would read all its keys again for each write of a peer.
+    /// Makes the index doubtful, unless the storage has refused the write without trying it.
+    /// Without that exception, a replica with a full disk would read all its keys again for each
+    /// write of a peer.
     fn note_failed_write(&self, keyspace: &str, error: &StorageError) {
         if !error.is_refusal() {
             self.with_keyspace(keyspace, |state| state.is_doubtful = true);
@@ -282,8 +293,9 @@ impl Documents {
         lock(&self.keyspace_states).keys().cloned().collect()
     }
 
-    /// Returns the current token (purge counter). Taken before a request is sent, it proves that
-    /// the reply's documents were read after all purges so far (PROTOCOL.md §6.5.2).
+    /// Returns the current purge token, which has the replica's count of purges. A caller takes it
+    /// before it sends a request. It then proves that the reply's documents were read after all
+    /// those purges (PROTOCOL.md §6.5.2).
     pub(crate) fn token(&self) -> Result<PurgeToken, Failure> {
         let purges = self.purges.load(Ordering::Acquire);
         Ok(PurgeToken { epoch: self.disk.node()?.epoch().get(), purges })

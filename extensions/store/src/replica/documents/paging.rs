@@ -1,4 +1,12 @@
-//! Lists keys from the index, and reads their documents with few calls of the storage.
+//! Lists keys from the index, and reads their documents with few calls of the storage
+//! (PROTOCOL.md §6.3.7).
+//!
+//! The index lists keys without reading the disk, and without visiting tombstones. But a write
+//! reaches the storage first. Suppose that a delete of `k` is stored, and not yet in the index. A
+//! user's get finds no `k`, and a listing from the index would then show `k` again.
+//!
+//! A listing must not contradict an earlier read. So it marks as *uncertain* each key that a
+//! running write creates or deletes, and the caller asks the storage about those keys.
 
 use std::collections::BTreeSet;
 use std::ops::RangeBounds;
@@ -28,25 +36,31 @@ pub(crate) struct PagePart {
 }
 
 impl Documents {
-    /// Returns the first `max` keys in `range` that may have a value. Returns `None` if the index
-    /// is doubtful, or would hide a failed storage from the user.
+    /// Returns the first `max` keys in `range` that may have a value. Returns `None` if the caller
+    /// must scan the storage instead.
     pub(crate) fn list(
         &self,
         keyspace: &str,
         range: &impl RangeBounds<Key>,
         max: usize,
     ) -> Option<Listing> {
-        // This comes first: a merge that has ended is in the index, or has made it doubtful.
+        // The running writes are read before the index, so none is missed: a write that has ended
+        // by now is in the index, or has made the index doubtful.
         let mut merged = self.merging.within(keyspace, range);
+        // A doubtful index may lack the effect of a failed write. And an answer from memory would
+        // hide a failed storage from the user.
         if self.is_doubtful(keyspace) || self.disk.failure().is_some() {
             return None;
         }
 
         let mut keys = self.index(keyspace, |index| {
             let keys = Vec::from_iter(index.within(range).take(max).cloned());
+            // The page is full, so keys beyond its end belong to the next one.
             if keys.len() == max {
                 merged.retain(|merged| Some(&merged.key) <= keys.last());
             }
+            // Only two kinds of write change the listing: a delete of a key that has a value, and a
+            // put of a key that has none.
             merged.retain(|merged| merged.is_tombstone == index.document(&merged.key).is_some());
             keys
         });

@@ -1,6 +1,14 @@
 //! [`Removing`]: the right to remove documents and tombstones, during which nothing is stored.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! Suppose that A has checked a delayed message with `k` against the purges so far, and is about to
+//! store it. If A purged the tombstone of `k` just then, the document would bring the key back. So
+//! a removal holds the *fence* exclusively, and each write shares that lock from its check until it
+//! is in the index.
+//!
+//! A removal also names the exact version of each entry. If a user has written `k` again since its
+//! tombstone was chosen for the purge, the new document stays.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::sync::atomic::Ordering;
 

@@ -1,6 +1,18 @@
 //! [`Storing`]: the right to add documents to one keyspace, during which nothing is purged.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! Suppose that a delayed message brings A an old document of `k`. A has yet to purge the tombstone
+//! of `k`, so the message passes the check for stale ones. If the purge ran just then, A would find
+//! that it lacks `k`, and store the document. The deleted key would be back.
+//!
+//! The invariant is that no removal comes between a write's checks and its entry into the index. So
+//! all these steps are methods of one guard, which shares the *fence*, the lock that a removal
+//! needs exclusively. The guard is given out only when the index is not *doubtful*, that is, when
+//! no failed write may have made it differ from the storage.
+//!
+//! Before a write takes the guard, it reserves *room*: its share of the limited memory for
+//! documents that wait for the storage.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use chinwag::protocol::time::WallTime;
 use chinwag::{Bytes, NodeId, Timestamp};
@@ -77,8 +89,8 @@ impl Documents {
 }
 
 impl Storing<'_> {
-    /// Returns the token to refuse a message of `sender` with, if that message is stale. `epoch` is
-    /// that of the local node (PROTOCOL.md §6.5.2).
+    /// Returns a purge token for the refusal if a message of `sender` is stale, which means that
+    /// its documents may predate a purge. `epoch` is that of the local node (PROTOCOL.md §6.5.2).
     pub(crate) fn token_if_stale(
         &self,
         sender: NodeId,
@@ -91,14 +103,16 @@ impl Storing<'_> {
         Some(PurgeToken { epoch, purges: self.fence.purges() })
     }
 
-    /// Returns whether the keyspace is in use, or fewer than `max` others are. Creates its state if
-    /// so, and evicts the empty ones to make room.
+    /// Creates the keyspace's state if it is missing. Returns `false` instead if the keyspace is
+    /// empty, and `max` others are in use.
     pub(crate) fn ensure_keyspace(&self, max: usize) -> bool {
         let mut keyspace_states = lock(&self.documents.keyspace_states);
+        // The limit never refuses a write to a keyspace that is in use.
         if keyspace_states.get(self.keyspace).is_some_and(|state| !state.is_empty()) {
             return true;
         }
 
+        // Empty keyspaces, such as those whose keys were all purged, do not count.
         if keyspace_states.len() >= max {
             keyspace_states.retain(|_, state| !state.is_empty());
         }
@@ -115,7 +129,7 @@ impl Storing<'_> {
         self.documents.index(self.keyspace, |index| index.version(key))
     }
 
-    /// Returns the number of `documents` of whose keys the replica holds a newer version.
+    /// Returns the number of `documents` that are older than the replica's version of their key.
     pub(crate) fn count_superseded(&self, documents: &[(Key, Document)]) -> usize {
         self.documents.index(self.keyspace, |index| {
             let superseded =
@@ -133,8 +147,9 @@ impl Storing<'_> {
         wall: WallTime,
         watermark: Timestamp,
     ) -> Option<(Keyed, Vec<usize>)> {
-        // One lock covers both steps. So a write that begins after a caller has stopped waiting
-        // finds that caller's version reserved, or the caller's value is left out.
+        // One lock covers the check for cancelled values and the reservations. Suppose that a
+        // caller gives up, and writes the key again. Its first value was then either left out, or
+        // has a reserved version that the second write exceeds.
         self.documents.with_keyspace(self.keyspace, |state| {
             let cancelled = batch.remove_cancelled();
 

@@ -1,4 +1,8 @@
 //! Lists the versions of the documents under a prefix, from the index.
+//!
+//! A caller compares these lists from several replicas to find the one with a key's newest version,
+//! without reading any value (PROTOCOL.md §6.3.15). If a failed write may have made the index
+//! differ from the storage, the index is rebuilt first.
 
 use std::ops::Bound;
 

@@ -1,14 +1,24 @@
-//! [`Watchers`]: tracks the changed keys that each watcher has yet to receive (PROTOCOL.md
-//! §6.3.11).
+//! [`Watchers`]: tracks the changed keys that each watcher has yet to receive
+//! (PROTOCOL.md §6.3.11).
 //!
-//! - A watcher's [`WatchInterest`] has its *pending* keys, but no values. A key's *delivery* has
-//!   its value of that moment, so several changes of one key are delivered as one.
-//! - A watcher *reads ahead* the values of its next keys. They stay pending, and a change of one
-//!   outdates its value.
-//! - The *initial* keys are those that had a document when the watch began, and not a tombstone.
-//!   They come first.
-//! - The storage changes before the index does. So a watcher can read a document that the index
-//!   does not have yet, and is then *ahead* for that key.
+//! Suppose that a watcher on A pauses, while B creates and deletes a million keys. A queue of
+//! events would grow without bound, or hold up the writes, or drop a delete that the watcher needs.
+//!
+//! The invariant is that a watcher which catches up has the replica's value of each key, while its
+//! backlog stays bounded by the keys that have a document or that it has seen with one.
+//!
+//! So a watcher's [`WatchInterest`] has only *pending* keys, and no values. A key's *delivery*
+//! reads its value at that moment, so several changes of one key are delivered as one. A key that
+//! is created and deleted before the watcher has seen it stops being pending.
+//!
+//! That last rule needs care, because the storage changes before the index does. A delivery can
+//! read a document that the index does not have yet, and the watcher is then *ahead* for that key.
+//! It counts as having seen the document, so that it learns of a later delete.
+//!
+//! - The *initial* keys are those that had a document, and not a tombstone, when the watch began.
+//!   They are delivered first.
+//! - A watcher *reads ahead* the values of its next keys. Those keys stay pending, and a key that
+//!   changes meanwhile is read again.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -57,8 +67,8 @@ pub(crate) struct WatchInterest {
     pub(crate) waker: Notify,
 }
 
-/// The keys not yet delivered to a watcher. Each key has a document, or had one when it was last
-/// delivered, so the sets stay bounded however slow the watcher is.
+/// The keys that are not yet delivered to a watcher. Each key has a document, or had one when it
+/// was last delivered, so the sets stay bounded however slow the watcher is.
 #[derive(Default)]
 struct PendingKeys {
     /// The undelivered keys that had a document when the watch began.
@@ -151,7 +161,8 @@ fn interested(by_prefix: &ByPrefix, key: &Key) -> Vec<Arc<WatchInterest>> {
     let mut rest = key.as_bytes();
     let mut found = Vec::new();
 
-    // Each prefix of `rest` that is watched is also a prefix of the last entry up to `rest`.
+    // Each watched prefix of `rest` is also a prefix of the greatest entry up to `rest`. So `rest`
+    // can be cut to the bytes that it shares with that entry.
     while let Some((prefix, interests)) =
         by_prefix.range::<[u8], _>((Bound::Unbounded, Bound::Included(rest))).next_back()
     {
@@ -174,7 +185,7 @@ impl WatchInterest {
         let pending = &mut *lock(&self.pending);
         pending.unchanged.remove(key);
 
-        // The key is yet to be delivered, with the value that it has then.
+        // An initial key is pending already, and its delivery will read the new value.
         if pending.initial.contains(key) {
             return false;
         }
@@ -221,10 +232,13 @@ impl WatchInterest {
     pub(super) fn take_read_ahead(&self, key: &Key, index: &Index) -> ReadAhead {
         let mut pending = lock(&self.pending);
         if !pending.take(key, index) {
+            // The key is no longer pending, because it was deleted before the watcher saw it.
             ReadAhead::Void
         } else if pending.unchanged.remove(key) {
+            // No change has come since the read ahead began.
             ReadAhead::Current
         } else {
+            // The value may have been read before the key's latest change.
             ReadAhead::Outdated
         }
     }

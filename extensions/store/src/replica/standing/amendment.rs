@@ -1,13 +1,23 @@
 //! [`Amendment`]: one change of the saved state, from the first copy until other tasks see it.
 //!
-//! The state is stored in four marks: the participants, the ledger, the roster with its ballots,
-//! and the progress of joining. Each is saved on its own, so a crash can come between two of them.
-//! [`SavedState`] explains why their order makes that safe.
+//! The state is stored in four *marks*, or metadata records: the *registry* with the purge
+//! participants, the ledger, the *agreement* with the roster and its ballots, and the progress of
+//! joining. Each is saved on its own, so a crash can come between two of them. [`SavedState`]
+//! explains why their order makes that safe.
 //!
-//! The ledger has the watermark, and the registry's mark has a copy, which releases up to 0.1.4 do
-//! not update. So a lower copy is a sign that one of them has purged since.
+//! An error can come between them too. Suppose that A adopts a roster, and saves the ledger, but
+//! the save of the agreement returns an error. A keeps the old state in memory, and cannot know
+//! which agreement is on its disk. If A's next change saved only the marks that it touches, A could
+//! restart with parts of a change that it has abandoned.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! The invariant is that all four marks equal the state in memory once a change is published. So an
+//! amendment normally saves the marks that have changed, but saves all four after a save that has
+//! failed or was cancelled.
+//!
+//! The registry's mark also has a copy of the ledger's GC watermark. Releases up to 0.1.4 do not
+//! update that copy, so a lower copy is a sign that one of them has purged since.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::sync::Arc;
 
@@ -41,7 +51,7 @@ impl ReplicaStanding {
 }
 
 impl Amendment<'_> {
-    /// Saves the marks that have changed.
+    /// Saves each mark that may differ from `after`.
     pub(crate) async fn save(&mut self) -> Result<(), StorageError> {
         let Self { standing, before, after, are_marks_unsure } = self;
         let disk = &standing.disk;
@@ -51,6 +61,7 @@ impl Amendment<'_> {
         **are_marks_unsure = true;
 
         let watermark = after.ledger.watermark;
+        // The copy of the watermark is saved before the ledger, so a crash never leaves it lower.
         if saves_all || watermark != before.ledger.watermark || after.registry != before.registry {
             disk.save_mark(registry::MARK, after.registry.to_mark(watermark)).await?;
         }

@@ -1,8 +1,17 @@
-//! Loads a replica's [`SavedState`] from its storage, which an earlier version of the software may
-//! have used last.
+//! Loads a replica's [`SavedState`] from its storage, which an earlier release may have used last.
 //!
-//! The state is in four marks: the ledger, the *agreement* with the roster, the *registry* with the
-//! list of participants, and the join mark.
+//! The state is in four *marks*, or metadata records: the ledger, the *agreement* with the roster
+//! and the storage id, the *registry* with the purge participants, and the *join mark*, which says
+//! whether the replica is joining. A new storage has none of them, and one of an early release
+//! lacks some.
+//!
+//! Suppose that D starts with an empty storage, copies a few documents, and crashes before it has
+//! saved a mark. Its storage now looks like one of an early release. D would restart as a replica
+//! that has finished joining, although it lacks most documents.
+//!
+//! The invariant is that a storage has its join mark and its id before the replica stores anything.
+//! So loading saves these at once if they are missing. A mark that cannot be decoded is an error,
+//! because a default in its place would forget promises and purges.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -17,9 +26,11 @@ use crate::roster::registry::{self, PurgeRegistry};
 use crate::roster::state::{self, Agreement, SavedState};
 use crate::storage::any::{AnyStorage, StorageError};
 
-/// Loads the replica's state from the marks in `storage`, and saves the join mark if it is missing
-/// or outdated, and the agreement if it is missing. The registry's mark is saved later, when the
-/// session of this start begins. `is_empty` says that the storage has no keyspaces.
+/// Loads the replica's state from the marks in `storage`. `is_empty` says that the storage has no
+/// keyspaces.
+///
+/// Saves the join mark if it is missing or outdated, and the agreement if it is missing. The
+/// registry's mark is saved later, when the session of this start begins.
 pub(crate) async fn load(
     node: &Node,
     storage: &dyn AnyStorage,
@@ -35,9 +46,10 @@ pub(crate) async fn load(
     let agreement = decode(load(state::MARK).await?, Agreement::from_mark)?;
     let has_agreement = agreement.is_some();
 
-    // A used storage without a join mark is older than that mark, and is not joining.
+    // A used storage without a join mark is from a release before that mark, and is not joining.
     let join_mark = load(join::MARK).await?;
-    // Release 0.1.2 marks a replica that has taken writes alone. It must join if it knows others.
+    // Release 0.1.2 has a third phase, for a replica that has taken writes alone. Such a replica
+    // must join if it knows of others.
     let has_met_others = !ledger.members.is_empty();
     let join = decode(join_mark.clone(), |mark| JoinMark::from_mark(&mark, has_met_others))?;
     let join = join.unwrap_or(JoinMark { is_joining: is_unused, ..JoinMark::default() });
@@ -48,6 +60,9 @@ pub(crate) async fn load(
     let (registry, copied_watermark) = with_watermark.unzip();
     let mut state = SavedState::open(node.id(), (ledger, agreement, join), registry, drawn);
 
+    // Releases up to 0.1.4 purge without waiting for the participants outside the roster. Two signs
+    // together show such a purge: the ledger's watermark is above the registry's copy, and no
+    // tombstone up to it is left (PROTOCOL.md §6.9.6).
     if let Some(copy) = copied_watermark
         && state.may_have_purged_unregistered(copy)
         && has_purged_up_to(storage, state.ledger.watermark).await.map_err(OpenError::Storage)?
@@ -83,8 +98,8 @@ fn decode<T>(
     from_mark(mark).map(Some).ok_or(OpenError::Mark)
 }
 
-/// Returns whether `storage` holds no tombstone up to `watermark`. A purge that a voter has refused
-/// raises the watermark too, but leaves its tombstones.
+/// Returns whether `storage` holds no tombstone up to `watermark`. The watermark alone does not
+/// prove a purge: a purge that another voter has refused raises it too, but leaves the tombstones.
 async fn has_purged_up_to(
     storage: &dyn AnyStorage,
     watermark: Timestamp,

@@ -1,6 +1,18 @@
-//! [`ReplicaStanding`]: the replica's place in the group, and its knowledge of the other replicas.
+//! [`ReplicaStanding`]: the replica's own saved state, and what it has heard from the other
+//! replicas.
 //!
-//! [`ReplicaStanding::notify_change`] wakes the tasks that wait for a change of the replica set.
+//! The saved state has the roster, the purge participants, the ledger and the progress of joining.
+//! It survives a restart. A peer's *report* is its latest summary and ledger. Reports are only in
+//! memory, as are the peers' clock readings, round trips and receipts.
+//!
+//! A report is true only of the process that sent it. Suppose that C tells A that it is a ready
+//! voter, and then restarts with an empty disk. If A kept that report, it would take the new
+//! process for a voter that has the documents.
+//!
+//! So each report is stored with the *epoch* of its sender, which names one run of that node. The
+//! rules in `roster` decide from a `ReplicaSet`, which is built anew for each question from the
+//! saved state, the live members and their valid reports. A task that waits for another answer is
+//! woken by [`ReplicaStanding::notify_change`].
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 //!
@@ -8,7 +20,7 @@
 //!
 //! - `state` is durable: a change is saved before any task sees it (PROTOCOL.md §6.1.4). Once the
 //!   replica is open, only an [`Amendment`](amendment::Amendment) changes it, one at a time.
-//! - Each amendment that changes the state, and each report of a live peer, wakes those tasks.
+//! - The waiting tasks are woken by each change of the state, and by each report of a live peer.
 //! - A peer's report is void once the membership shows another run of that peer.
 //! - Sequence numbers only rise, and a ready replica stays ready.
 //!
@@ -60,6 +72,7 @@ pub(crate) struct ReplicaStanding {
     me: NodeId,
     node: WeakNode,
     config: StoreConfig,
+    /// The permission to found a new store, which an operator may have to give.
     pub(crate) permit: Permit,
     /// Whether this replica has founded a new store since it started.
     has_founded: AtomicBool,
@@ -69,7 +82,7 @@ pub(crate) struct ReplicaStanding {
     /// The lock held while `state` is changed and saved. The flag says that the stored marks may
     /// differ from `state`: it is true from the start of a save until a save succeeds.
     saving: tokio::sync::Mutex<bool>,
-    /// The latest status that each other replica has reported about itself.
+    /// The latest report of each other replica.
     heard: Mutex<BTreeMap<NodeId, PeerReport>>,
     clocks: Mutex<Clocks>,
     /// The shortest time in which each other replica has answered a request for its roots.
@@ -79,7 +92,7 @@ pub(crate) struct ReplicaStanding {
     /// The count of the latest sequence number.
     seqnos: AtomicU64,
     is_ready: AtomicBool,
-    /// The voters for which the replica waits until it is ready.
+    /// The voters with which the replica has yet to catch up. They are named to the operator.
     awaited: Mutex<BTreeSet<NodeId>>,
     /// Whether the node's metadata should have the entry `store`.
     is_advertised: Mutex<bool>,
@@ -91,8 +104,8 @@ pub(crate) struct ReplicaStanding {
 }
 
 impl ReplicaStanding {
-    /// Creates the part from the `state` that [`load`] has returned. Sequence numbers start after
-    /// `seqnos`.
+    /// Creates the standing from the `state` that [`load`] has returned. Sequence numbers start
+    /// after `seqnos`.
     pub(super) fn new(
         node: &Node,
         disk: Arc<Disk>,
@@ -137,7 +150,8 @@ impl ReplicaStanding {
         let mut state = SavedState::clone(&self.state());
         state.handle_start(Timestamp::at(node.now().wall), latest_write);
 
-        // This also shows, before the first write, whether the storage waits.
+        // Going through `Disk::call` also finds out, before the first write of a document, whether
+        // the storage makes its callers wait.
         let mark = state.registry.to_mark(state.ledger.watermark);
         self.disk.call(|storage| storage.save_mark(registry::MARK, mark)).await?;
 
@@ -172,7 +186,8 @@ impl ReplicaStanding {
         Ok(self.disk.runtime().now().mono.since(began))
     }
 
-    /// Saves the mark of [`vetting`]. An empty one voids an earlier one.
+    /// Saves the mark of [`vetting`], which shows that a joining replica has had the `LocalQuorum`
+    /// writes of its data centre. An empty mark voids an earlier one.
     pub(crate) async fn save_vetting(&self, mark: Bytes) -> Result<(), StorageError> {
         self.disk.save_mark(vetting::MARK, mark).await
     }
@@ -196,6 +211,7 @@ impl ReplicaStanding {
 
     // ---- founding ----
 
+    /// Returns the facts that decide whether this replica may found a new store.
     pub(crate) fn stance(&self) -> Stance {
         Stance { permission: self.permit.permission(), is_in_memory: self.config.is_in_memory }
     }
@@ -204,8 +220,11 @@ impl ReplicaStanding {
         self.has_founded.store(true, Ordering::Release);
     }
 
+    /// Returns whether the replica knows of no store, has created one in this run, or has met an
+    /// existing one.
     pub(crate) fn existence(&self) -> Result<Existence, Failure> {
-        // A lone replica that needs no permit serves already, and founds with its first write.
+        // A lone replica that needs no permit serves already, and founds the store with its first
+        // write. So its store does not count as missing, unless an operator has asked for one.
         let is_granted = self.permit.permission() == Permission::Granted;
         if self.replicas(|set| set.lacks_store() && (is_granted || !set.is_alone()))? {
             return Ok(Existence::Missing);
@@ -241,6 +260,7 @@ impl ReplicaStanding {
 
     /// Returns the text that tells an operator why the replica is not ready, and what to do.
     pub(super) fn reason_to_wait(&self) -> String {
+        // A replica without a store has no voters to name, so these two reasons come first.
         if self.config.may_found == Some(false) && !self.state().roster().exists() {
             let reason = "it has not found the store, and `may_found` is off";
             return format!("{reason}; start a replica that has the data, or one that may found");
@@ -273,8 +293,8 @@ impl ReplicaStanding {
 
     // ---- reports to other replicas ----
 
-    /// Returns the current summary: the phase, storage id and roster id that are sent with
-    /// messages.
+    /// Returns the current summary, the header that tells a message's receiver this replica's
+    /// phase, storage, roster and list of participants.
     pub(crate) fn summary(&self) -> ReplicaSummary {
         let stance = self.stance();
         let state = lock(&self.state);
@@ -289,9 +309,9 @@ impl ReplicaStanding {
         Ok((raw, state.ledger.header(state.join.is_joining)))
     }
 
-    /// Returns the sender information for an outgoing message with documents, with a new sequence
-    /// number. Call it before reading the documents or choosing their versions (PROTOCOL.md
-    /// §6.5.2). `token` comes from the receiver's `Stale` reply, if there was one.
+    /// Returns a new sequence number and the replica's generation, for an outgoing message with
+    /// documents. Call it before reading the documents or choosing their versions
+    /// (PROTOCOL.md §6.5.2). `token` comes from the receiver's `Stale` reply, if there was one.
     pub(crate) fn freshness(&self, token: Option<PurgeToken>) -> Result<RawFreshness, Failure> {
         let seqno = self.seqno()?;
         let generation = lock(&self.state).ledger.generation;
@@ -333,7 +353,9 @@ impl ReplicaStanding {
         }
 
         match node.set_store_entry(value) {
+            // A node that has left needs no entry.
             Ok(()) | Err(MetadataError::HasLeft) => self.is_entry_reported.clear(),
+            // Later calls try again, so only the first failure in a row is logged.
             Err(error) if self.is_entry_reported.raise() => tracing::warn!(
                 target: "chinwag::store",
                 local = %self.me,
@@ -453,8 +475,8 @@ impl ReplicaStanding {
         *shortest = time.min(*shortest);
     }
 
-    /// Returns the round trip to `peer` that gossip has measured. Just after a start it has none,
-    /// and the replica's own requests stand in.
+    /// Returns the round trip to `peer` that gossip has measured. Just after a start, gossip has
+    /// measured none, so the shortest time of the replica's own requests is used instead.
     pub(crate) fn round_trip(&self, peer: NodeId) -> Option<Duration> {
         let probed = self.node.upgrade()?.members().get(peer)?.rtt;
         probed.or_else(|| lock(&self.round_trips).get(&peer).copied())
@@ -507,9 +529,12 @@ impl ReplicaStanding {
     /// Returns whether `witnesses`, the peers whose clocks contradict the local one, are believed.
     fn is_outvoted_by(&self, witnesses: &[NodeId]) -> bool {
         match witnesses {
+            // No majority of the peers contradicts the local clock.
             [] => false,
-            // Either clock may be the wrong one. The operator decides by stopping a replica.
+            // With a single peer, either clock may be the wrong one. So writes are refused only
+            // while that peer is live, and the operator decides by stopping a replica.
             [only] => self.is_live(*only),
+            // Several peers, which are a majority, are less likely to be wrong than one clock.
             _ => true,
         }
     }

@@ -1,9 +1,16 @@
 //! [`Transactions`]: separates the time of a storage's sync from the time of its keys.
 //!
-//! One transaction cannot tell: 400 ms for ten keys may be all sync, or 40 ms for each key. Two
-//! transactions of different sizes can.
+//! A *transaction* is a set of calls that the storage completes together. Its *sync* is the fixed
+//! time that it takes to become durable, however few keys it has.
 //!
-//! The [glossary](crate::glossary) defines the terms.
+//! One transaction cannot separate the two: 400 ms for ten keys may be all sync, or 40 ms for each
+//! key. The storage should get many more keys at once in the first case, and not in the second. But
+//! if the next transaction takes 410 ms for twenty keys, a key costs 1 ms and the sync 390 ms.
+//!
+//! So the costs are estimated from two transactions in a row, and only if the second has at least
+//! twice the keys of the first.
+//!
+//! The [glossary](crate::glossary) defines the other terms.
 
 use std::time::Duration;
 
@@ -34,10 +41,10 @@ pub(super) struct Costs {
 }
 
 impl Transactions {
-    /// Records a completed call, with the time since the previous completion. Returns the costs if
-    /// its transaction has at least twice the size of the previous one.
+    /// Records a completed call, whose `time` is that since the previous completion. Returns the
+    /// costs if the call's transaction has at least twice the keys of the previous one.
     pub(super) fn handle_call(&mut self, call: TimedKeys) -> Option<Costs> {
-        // The calls of one transaction complete together.
+        // The calls of one transaction complete together, so a longer gap begins a new one.
         if call.time > self.current.time / NOISE_DIVISOR {
             self.previous = std::mem::take(&mut self.current);
         }
@@ -45,6 +52,7 @@ impl Transactions {
         self.current.time += call.time;
 
         let Self { previous, current } = *self;
+        // With similar sizes, the difference in time would be mostly noise.
         if previous.keys == 0 || current.keys < 2 * previous.keys {
             return None;
         }

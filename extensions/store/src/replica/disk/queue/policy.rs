@@ -1,13 +1,21 @@
 //! [`Policy`]: the state machine that decides when the users' writes begin (PROTOCOL.md §6.1.7).
 //!
-//! A [`Queue`] decides which write is next, and the [`WriteWindow`] whether there is room for it.
-//! After each input, the owner calls [`Policy::poll_start`] until it returns `None`.
+//! A write *waits*, then *begins*, then gets its versions and reaches the storage, and *ends*. A
+//! [`Queue`] decides which write is next, by the *tickets* that give each write's size and time of
+//! arrival. The [`WriteWindow`] decides how many bytes may have begun. After each input, the owner
+//! calls [`Policy::poll_start`] until it returns `None`.
 //!
-//! - A write *waits*, then *begins*, then gets its versions and reaches the storage, and *ends*.
-//! - A write's *ticket* has its size and its time of arrival.
+//! Under overload, the queue lets new writes go first, because the oldest callers are about to give
+//! up. Suppose that a put of `k` waits on A, and a second put of `k` overtakes it. The first put
+//! would get the greater version, and replace the second.
+//!
+//! So a write that has waited holds back the later writes of its keys until it has its versions, or
+//! is cancelled. And a write begins only if it fits into the window, or no other has begun.
+//!
 //! - The *patience* is the time after which callers have recently given up.
-//! - The storage is *busy* for a while after a long call, and background batches are then kept
-//!   small.
+//! - A *background batch* is one of replication or of an exchange, for which no user waits. Such
+//!   batches are kept small while the storage is *busy*, which it is for `timeout` after a long
+//!   call.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -22,11 +30,11 @@ use crate::model::limits::{BATCH_MAX, DOCUMENT_LEN_MIN};
 /// The number of documents that a background batch may have however small the window is.
 const BACKGROUND_BATCH_MIN: usize = 8;
 
-/// The largest factor from one background batch to the next. A batch is also quick if its receiver
-/// has the documents already.
+/// The largest factor by which a background batch may exceed the previous one. A quick batch proves
+/// little, because its receiver may have had the documents already.
 const BACKGROUND_GROWTH_MAX: usize = 4;
 
-/// The divisor of `timeout` that gives the time of a call from which the storage counts as busy.
+/// A call makes the storage busy if it takes `timeout` divided by this number, or longer.
 const BUSY_DIVISOR: u32 = 64;
 
 pub(crate) struct Policy {
@@ -42,12 +50,13 @@ pub(crate) struct Policy {
     busy_until: Instant,
 }
 
-/// The moment at which a write has begun.
+/// The record of a write that has begun.
 #[derive(Clone, Copy)]
 pub(crate) struct Start {
     pub(crate) ticket: Ticket,
     at: Instant,
-    /// The bytes of this write, and of those ahead of it at the storage, once it is there.
+    /// The bytes of this write and of those ahead of it at the storage, or `None` until the write
+    /// has its versions.
     load: Option<usize>,
 }
 
@@ -71,8 +80,8 @@ impl Policy {
         }
     }
 
-    /// Adds a write of `len` bytes. Returns its start too if it begins at once. Only otherwise does
-    /// it read `keys`, which are hashes.
+    /// Adds a write of `len` bytes. Returns its ticket, and its start if it begins at once. `keys`
+    /// are the hashes of its keys, and are read only if the write must wait.
     pub(crate) fn enter(
         &mut self,
         len: usize,
@@ -80,6 +89,7 @@ impl Policy {
         now: Instant,
     ) -> (Ticket, Option<Start>) {
         let ticket = self.queue.ticket(len, now);
+        // No write waits, so this one overtakes none.
         if self.queue.is_empty() && self.has_room_for(ticket) {
             return (ticket, Some(self.begin(ticket, now)));
         }
@@ -109,7 +119,7 @@ impl Policy {
     pub(crate) fn handle_stored(&mut self, start: Start, now: Instant) {
         let Some(load) = start.load else { return };
 
-        // No write was ahead of this one, so a smaller window would not have made it faster.
+        // If no write was ahead of this one, a smaller window would not have made it faster.
         let is_smallest = load == start.ticket.size;
         let waited = start.at.since(start.ticket.since);
         let sample = Sample { waited, took: now.since(start.at), load, is_smallest };
@@ -134,8 +144,10 @@ impl Policy {
         }
     }
 
-    /// Keeps the window up to date while only peers write. With this write, `load` bytes had begun.
+    /// Records a peer's write, which keeps the window up to date while no user writes. `load` is
+    /// the bytes of all writes that were running when this one began, its own included.
     pub(crate) fn handle_write_of_peer(&mut self, load: usize, took: Duration) {
+        // While users write, their own writes measure the storage.
         if self.load == 0 {
             let is_smallest = self.window.len() <= BACKGROUND_BATCH_MIN * DOCUMENT_LEN_MIN;
             let sample = Sample { waited: Duration::ZERO, took, load, is_smallest };
@@ -158,6 +170,7 @@ impl Policy {
     /// storage is busy, a full one could delay the users' writes, here or on a peer with a similar
     /// disk. A light load never grows the window, so the batches also grow by their own times.
     pub(crate) fn background_batch_max(&self, previous: BackgroundBatch, now: Instant) -> usize {
+        // No recent call was long, so even a full batch is unlikely to delay a user.
         if now >= self.busy_until {
             return BATCH_MAX;
         }

@@ -1,16 +1,23 @@
-//! [`WriteWindow`]: how much of its users' writes a replica gives to its storage at once
+//! [`WriteWindow`]: how many bytes of its users' writes a replica gives to its storage at once
 //! (PROTOCOL.md §6.1.7).
 //!
-//! A write that has begun cannot be dropped, and delays the writes of peers. So the window holds
-//! only what the storage saves in a short time. A fixed size cannot do that for every disk. Nor can
-//! a fixed time: if each sync is slow, fewer writes at once make none of them faster.
+//! A write that has begun cannot be dropped, and delays the writes of peers. Suppose that A's disk
+//! needs 10 ms for each key, and A gives it 1,000 keys. A write from B then waits for 10 s, and
+//! times out. So the window should hold only what the storage saves in a short time, the *target*.
+//!
+//! A fixed time fails on another disk. Suppose that each sync takes a second, and keys cost
+//! nothing. Every write would miss the target, and the window would shrink to one write for each
+//! sync, although that makes no write faster.
+//!
+//! So a write is *late* only if it takes longer than the target plus two or three times the
+//! *latency*, the part of its time that a smaller window would not shorten. Like a congestion
+//! window, the size follows the measured speed. A late write sets it to the bytes that would have
+//! been in time, and any other write can only raise it.
 //!
 //! - A *transaction* is a set of calls that the storage completes together. Its *sync* is the fixed
 //!   time that it takes to become durable, however few keys it has.
-//! - The *latency* is the part of a write's time that a smaller window would not shorten.
 //! - The *load* of one write is its bytes and those of the writes ahead of it.
-//! - A write is *late* if it takes longer than the *target* plus a few latencies. The window then
-//!   shrinks. That is *futile* if the load was already as small as it can be.
+//! - Shrinking is *futile* if the late write's load was already as small as it can be.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
@@ -25,16 +32,17 @@ use crate::model::limits::{DOCUMENT_LEN_MIN, TAKEN_LEN_MAX};
 /// once. On a fast disk, the first write raises it.
 const LEN_FIRST: usize = 16 * DOCUMENT_LEN_MIN;
 
-/// The time that a key is assumed to take once the disk has become slow, and the largest size that
-/// follows from it. Each step of growth by measurement then takes a slow sync.
+/// The time that a key is assumed to take once the disk has suddenly become slow, and the largest
+/// window that follows from this guess. Growing by measurement alone would take a slow sync for
+/// each step.
 const KEY_TIME_ASSUMED: Duration = Duration::from_millis(10);
 const LEN_ASSUMED_MAX: usize = 512 * DOCUMENT_LEN_MIN;
 
 /// The largest size. The rest of `TAKEN_LEN_MAX` is for the writes of peers.
 pub(crate) const LEN_MAX: usize = TAKEN_LEN_MAX / 3;
 
-/// The factor by which each call's share of a transaction exceeds all recent writes if the disk has
-/// become slower. A burst makes a transaction longer too, but not that share.
+/// The disk counts as suddenly slower if a transaction's time per call exceeds the slowest recent
+/// call by this factor. A burst also makes a transaction longer, but not its time per call.
 const SUDDEN: u32 = 4;
 
 /// The number of late writes in a row, each of the smallest load, that shows a higher latency.
@@ -56,7 +64,7 @@ pub(super) struct WriteWindow {
     slowest: Duration,
     /// The time from which a faster call replaces `slowest`.
     slowest_until: Instant,
-    /// The count towards `FUTILE_MAX`.
+    /// The number of late writes in a row that had the smallest load.
     futile: u32,
     transactions: Transactions,
     /// The time of a transaction without documents, as far as it is proven.
@@ -145,7 +153,8 @@ impl WriteWindow {
         }
 
         self.futile = 0;
-        // A write that has just caught a transaction makes the storage seem faster than it is.
+        // A write that arrives just before a transaction begins makes the storage seem faster than
+        // it is. So the slowest recent call sets the speed.
         let took = sample.took.max(self.slowest);
         self.len = self.len.max(scaled(sample.load, took, time_max));
     }
@@ -155,7 +164,10 @@ impl WriteWindow {
     fn efficient_time(&self, waited: Duration, patience: Option<Duration>) -> Duration {
         let efficient = SYNCS_MAX * self.sync;
         let share_of_patience = patience.unwrap_or_default() / 8 * 3;
+        // Callers are known to wait as long as this write has queued, or as long as the patience.
+        // Only a part of that is spent here, which leaves time for the replication.
         let affordable = (waited / 2).max(share_of_patience);
+        // However patient the callers are, a peer must store the write before its call times out.
         efficient.min(affordable).min(self.peer_time_max)
     }
 
@@ -163,21 +175,24 @@ impl WriteWindow {
     fn shrink(&mut self, late: Sample, time_max: Duration) {
         self.len = scaled(late.load, late.took, time_max);
 
-        // If even the smallest loads are late, the cause is latency. A write takes two of them.
+        // If even the smallest loads are late, the cause is latency. A write takes two latencies:
+        // it waits for the running transaction, and then for its own.
         self.futile = if late.is_smallest { self.futile + 1 } else { 0 };
         if self.futile >= FUTILE_MAX {
             self.latency = late.took / 2;
         }
     }
 
-    /// Returns the size for a storage in which `load` bytes `took` that long.
+    /// Returns the window's size for a storage that `took` this time for `load` bytes.
     pub(super) fn len_at_speed(&self, load: usize, took: Duration) -> usize {
         scaled(load, took, self.time_max())
     }
 
     /// Returns the time from which a write is late.
     fn time_max(&self) -> Duration {
-        // A write needs the running transaction and its own. A third lets the window grow.
+        // A write waits for the running transaction and for its own, so it needs two latencies. A
+        // third latency lets the window grow, but counts only as far as a peer would still be in
+        // time.
         let needed = self.target + 2 * self.latency;
         (needed + self.latency).min(self.peer_time_max).max(needed)
     }

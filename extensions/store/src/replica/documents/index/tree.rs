@@ -1,9 +1,14 @@
 //! [`Tree`]: a Merkle tree whose leaves hold the entries, so that one descent finds a key and all
 //! the sums that it is part of.
 //!
-//! Each node covers a range, and has its sum. The root, at *depth* 0, covers all key hashes, and
-//! each further level uses the next four bits of the hash to choose among 16 children. A node is a
-//! *leaf* until it gets too full.
+//! Each node covers a range of key hashes. The root, at *depth* 0, covers all, and each further
+//! level uses the next four bits of the hash to choose among 16 children. A node is a *leaf* until
+//! it gets too full, and becomes one again only when it is empty.
+//!
+//! So A and B can hold the same entries in trees of different shapes, if A once had more keys.
+//! Their sums must still be equal. The invariant is that a range's *sum* is the wrapping sum of the
+//! hashes of its entries, whatever the shape. A change adds and subtracts its hashes on the path to
+//! its leaf, and the sum of a range within a leaf is added up on demand.
 //!
 //! The [glossary](crate::glossary) defines the other terms.
 
