@@ -185,9 +185,8 @@ impl Store {
     /// on any replica that starts cut off from the others, and stays so beyond `purge_after`.
     ///
     /// A joining replica needs more than half of the other voters of its data centre, unless those
-    /// are absent. So one broken voter of three does not stop a new replica. With
-    /// `StoreConfig::lan`, the new replica is then ready within 30 s after it has copied the
-    /// documents.
+    /// are absent. So one broken voter of three does not stop a new replica. With `Config::lan`,
+    /// the new replica is then ready within 30 s after it has copied the documents.
     ///
     /// Suppose that you replace the disk of one of three voters. That voter stays unready until it
     /// reaches both other voters, because a `Quorum` write that was on the old disk may now exist

@@ -148,8 +148,8 @@ impl ReplicaSet<'_> {
     }
 
     /// Returns whether so many voters list the local replica as a purge participant that its record
-    /// reaches every later roster (PROTOCOL.md §6.10.2). Absent voters that are no participants are
-    /// not needed. A joining replica votes only once this holds, so that no purge overlooks the
+    /// reaches every later roster (PROTOCOL.md §6.10.2). Absent voters that are not participants
+    /// are not needed. A joining replica votes only once this holds, so that no purge overlooks the
     /// writes that it acknowledges.
     pub(crate) fn is_record_spread(&self) -> bool {
         // The replica has voted before, and its record had spread by then.
@@ -276,7 +276,7 @@ impl ReplicaSet<'_> {
         Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
     }
 
-    /// Returns the other live replicas in `roster` that have begun no write session, and so are no
+    /// Returns the other live replicas in `roster` that have begun no write session, and so are not
     /// purge participants yet. Founders vote at once, so these must become participants before
     /// `roster` is founded (PROTOCOL.md §6.10.1).
     pub(crate) fn new_peers_in(&self, roster: &Roster) -> Vec<NodeId> {

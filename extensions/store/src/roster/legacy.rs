@@ -1,5 +1,6 @@
 //! The rules for the files of releases 0.1.1 to 0.1.4 (PROTOCOL.md §6.9). A reader can skip this
-//! module: it matters only where such files are in use.
+//! module, with one exception: a new replica has no roster either, so the rules for a store
+//! without one also apply to it until it has adopted a roster.
 //!
 //! A, B and C ran 0.1.2, which saves no roster, and B and C have stored `k` at `Quorum`. All stop,
 //! and A starts first under this release. If A founded a roster of the live replicas, it would be a
@@ -51,8 +52,8 @@ impl SavedState {
             self.note_own(record);
         }
 
-        // This step normally precedes the addition to the roster, but a release up to 0.1.9 can
-        // have added the replica without it.
+        // The proposer normally deregisters this session before the addition to the roster, but a
+        // release up to 0.1.9 can have added the replica without that.
         if self.is_in_roster() {
             self.deregister_legacy_session();
         }

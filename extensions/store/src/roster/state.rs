@@ -96,8 +96,9 @@ impl SavedState {
             state.join.is_joining = true;
         }
 
-        // A storage that has no record of its own even after the legacy rules is a new replica.
         state.upgrade_on_open();
+
+        // A storage that has no record of its own even after the legacy rules is a new replica.
         if state.own_record() == SessionRecord::default() {
             state.note_own(SessionRecord::of_new_replica());
         }
@@ -236,7 +237,7 @@ impl SavedState {
     fn is_founder_of(&self, lineage: Lineage, former_lineage: Option<Lineage>) -> bool {
         // An upgrade goes on with an existing store, whose purges the replica may have missed.
         let is_other_store = lineage != Lineage::UPGRADED && former_lineage != Some(lineage);
-        // A new replica is no participant yet, so it must join first (PROTOCOL.md §6.9.7).
+        // A new replica is not a participant yet, so it must join first (PROTOCOL.md §6.9.7).
         is_other_store && !self.is_new()
     }
 

@@ -224,8 +224,8 @@ impl Keyspace {
         let begun = node.now().mono;
         let (kept, rest) = loop {
             let keyspace = self.clone();
-            let kept = move |documents: &[_]| Unacked::new(keyspace, documents);
-            match self.shared.replica.write(&self.name, batch, caller, kept).await? {
+            let on_stored = move |documents: &[_]| Unacked::new(keyspace, documents);
+            match self.shared.replica.write(&self.name, batch, caller, on_stored).await? {
                 WriteOutcome::Stored(stored) => break stored,
                 WriteOutcome::WrongClock(unwritten) => batch = unwritten,
             }
