@@ -106,7 +106,7 @@ impl Keyspace {
 
         // A local read needs no plan, and boxes no future if the cache has the key.
         let _node = self.shared.replica.node_for_user().await?;
-        let mut documents = unconstrained(self.read_local(vec![key], timeout)).await?;
+        let mut documents = unconstrained(self.read_local(&[key], timeout)).await?;
         Ok(documents.pop().flatten())
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};
+use std::slice;
 
 use futures_lite::future::yield_now;
 use futures_util::future::BoxFuture;
@@ -227,7 +228,7 @@ impl Keyspace {
             Bound::Unbounded => (Vec::new(), None),
             Bound::Excluded(key) => (Vec::new(), Some(key)),
             Bound::Included(key) => {
-                let got = self.read_local(vec![key.clone()], timeout).await?;
+                let got = self.read_local(slice::from_ref(&key), timeout).await?;
                 let first = got.into_iter().flatten().map(|document| document.entry(key.clone()));
                 (first.collect(), Some(key))
             }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Consistency, Node, NodeId, Status};
+use futures_util::FutureExt as _;
+use futures_util::future::try_join;
 
 use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
@@ -119,10 +121,25 @@ impl Keyspace {
     /// Reads `keys` from the local replica, for at most `timeout`.
     pub(super) async fn read_local(
         &self,
-        keys: Vec<Key>,
+        keys: &[Key],
         timeout: Duration,
     ) -> Result<Vec<Option<Document>>, StorageError> {
         self.shared.replica.documents.get_cached(&self.name, keys, timeout).await
+    }
+
+    /// Returns the local version of each of `keys`. It reads the storage only if the index is
+    /// doubtful.
+    async fn local_versions(
+        &self,
+        keys: &[Key],
+        timeout: Duration,
+    ) -> Result<Vec<Option<Version>>, StorageError> {
+        if let Some(versions) = self.shared.replica.documents.indexed_versions(&self.name, keys) {
+            return Ok(versions);
+        }
+
+        let documents = self.read_local(keys, timeout).await?;
+        Ok(documents.into_iter().map(|document| Some(document?.version)).collect())
     }
 
     /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline
@@ -144,17 +161,23 @@ impl Keyspace {
         let is_merging = plan.merging.contains(&replica.me) && plan.state.is_intact();
         let is_remote = plan.counted != CountRule::Copies && !plan.state.is_voting() && !is_merging;
 
-        let mut held = if is_remote {
-            vec![None; keys.len()]
-        } else {
-            self.read_local(keys.to_vec(), timeout).await?
+        let local = async {
+            if is_remote {
+                Ok(vec![None; keys.len()])
+            } else {
+                self.read_local(keys, timeout).await
+            }
         };
         if plan.quota.needed() == 0 || keys.is_empty() {
-            return Ok(Ok(held));
+            return Ok(Ok(local.await?));
         }
 
         // The request names the local versions, so that a peer sends only newer documents.
-        let versions = held.iter().map(|document| Some(document.as_ref()?.version));
+        let versions = if is_remote {
+            vec![None; keys.len()]
+        } else {
+            self.local_versions(keys, timeout).await?
+        };
         let asked: Vec<(Key, Option<Version>)> = keys.iter().cloned().zip(versions).collect();
         let repair_failure = OnceLock::new();
         let reading =
@@ -162,7 +185,10 @@ impl Keyspace {
         let backup = self.shared.read_patience.wait(config.timeout);
         let waits = Waits { backup, remote: Vec::new(), lagging: Vec::new() };
         let ask = |peer| reading.ask(peer);
-        let gathered = plan.gather(&self.shared, node, &waits, until, ask).await;
+        let gathering = plan.gather(&self.shared, node, &waits, until, ask);
+
+        // The storage is never behind the index, so the peers need not wait for the local read.
+        let (mut held, gathered) = try_join(local, gathering.map(Ok)).await?;
 
         if gathered.lacking > 0 {
             // An answer also fails if the local storage cannot take its documents. The peer is not
@@ -178,7 +204,7 @@ impl Keyspace {
 
         // The newer documents of the peers are in the local storage by now.
         if gathered.answers.iter().any(|(_, answer)| answer.is_newer) {
-            held = self.read_local(keys.to_vec(), timeout).await?;
+            held = self.read_local(keys, timeout).await?;
             self.repair(gathered.answers.iter().map(|(peer, _)| *peer), &asked, &held);
         }
 

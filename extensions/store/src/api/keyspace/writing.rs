@@ -446,7 +446,7 @@ impl PendingWrite<'_> {
         let freshness = replica.standing.freshness(Some(token))?;
 
         let keys: Vec<Key> = self.documents.iter().map(|(key, _)| key.clone()).collect();
-        let got = self.keyspace.read_local(keys.clone(), replica.config.timeout).await;
+        let got = self.keyspace.read_local(&keys, replica.config.timeout).await;
         let got = got.map_err(Failure::Storage)?;
 
         let held: Vec<_> = keys.into_iter().zip(got).collect();

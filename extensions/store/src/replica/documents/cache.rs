@@ -1,8 +1,9 @@
 //! [`ReadCache`]: documents that users have read, so that reading them again takes neither a task
 //! nor a thread (PROTOCOL.md §6.1.8).
 //!
-//! The cache knows nothing of writes. Its owner compares each version with the index before use. An
-//! entry's *slot* is a hash of its keyspace and key, and each slot has at most one entry.
+//! A write renews the keys that are cached, and adds no others, so that an import does not evict
+//! the keys which users read. An entry's *slot* is a hash of its keyspace and key, and each slot has
+//! at most one entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +11,15 @@ use std::sync::Arc;
 use chinwag::Bytes;
 use chinwag::protocol::id::fnv1a;
 
-use crate::model::document::Document;
+use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::range::hash_of;
 
 /// The approximate bytes of memory that an entry takes besides its key and its value.
 const ENTRY_LEN: usize = 200;
 
-/// Documents of all keyspaces, up to a number of bytes. Writes never touch it, so any of them may
-/// be outdated.
+/// Documents of all keyspaces, up to a number of bytes. Any of them may be outdated, so a reader
+/// names the version that the index has.
 pub(super) struct ReadCache {
     /// The entries by [`slot`]. Of two keys with the same slot, only the later one is kept.
     entries: BTreeMap<u64, Box<CacheEntry>>,
@@ -37,25 +38,37 @@ impl ReadCache {
         Self { entries: BTreeMap::new(), len: 0, len_max }
     }
 
-    /// Returns the documents of `keys` in that order, or `None` unless all are cached.
-    pub(super) fn get_all(&self, keyspace: &str, keys: &[Key]) -> Option<Vec<Document>> {
-        keys.iter().map(|key| self.get(keyspace, key).cloned()).collect()
+    /// Returns the document of `key` if it is cached in exactly this `version`.
+    pub(super) fn get(&self, keyspace: &str, key: &Key, version: Version) -> Option<&Document> {
+        let document = &self.find(keyspace, key)?.document;
+        (document.version == version).then_some(document)
     }
 
-    fn get(&self, keyspace: &str, key: &Key) -> Option<&Document> {
+    /// Replaces the cached documents of which `written` has newer versions.
+    pub(super) fn renew(&mut self, keyspace: &str, written: &[(Key, Document)]) {
+        for (key, document) in written {
+            if let Some(cached) = self.find(keyspace, key)
+                && cached.document.version < document.version
+            {
+                self.insert(&cached.keyspace.clone(), key, document);
+            }
+        }
+    }
+
+    fn find(&self, keyspace: &str, key: &Key) -> Option<&CacheEntry> {
         let cached = self.entries.get(&slot(keyspace, key))?;
         // Another key may have the same slot.
         let is_same_key = *cached.keyspace == *keyspace && cached.key == *key;
-        is_same_key.then_some(&cached.document)
+        is_same_key.then_some(cached)
     }
 
     /// Caches `document`, unless it is larger than the whole cache. To make room, evicts the
     /// entries in the following slots. That is as good as a random choice.
-    pub(super) fn insert(&mut self, keyspace: &Arc<str>, key: Key, document: &Document) {
-        let slot = slot(keyspace, &key);
+    pub(super) fn insert(&mut self, keyspace: &Arc<str>, key: &Key, document: &Document) {
+        let slot = slot(keyspace, key);
         self.remove(slot);
 
-        let len = entry_len(&key, document);
+        let len = entry_len(key, document);
         if len > self.len_max {
             return;
         }
@@ -68,7 +81,7 @@ impl ReadCache {
         // The value is copied, because it may be a slice of a larger buffer.
         let value = document.value.as_deref().map(Bytes::copy_from_slice);
         let document = Document { version: document.version, value };
-        let entry = CacheEntry { keyspace: keyspace.clone(), key, document };
+        let entry = CacheEntry { keyspace: keyspace.clone(), key: key.clone(), document };
         self.entries.insert(slot, Box::new(entry));
         self.len += len;
     }

@@ -74,14 +74,18 @@ pub(crate) enum RangeContents {
 }
 
 impl Index {
+    pub(crate) fn entry(&self, key: &Key) -> Option<&Entry> {
+        self.tree.get(hash_of(key), key)
+    }
+
     /// Returns the version of the key's document or tombstone, or `None` if the key is absent.
     pub(crate) fn version(&self, key: &Key) -> Option<Version> {
-        self.tree.get(hash_of(key), key).map(|held| held.version)
+        self.entry(key).map(|held| held.version)
     }
 
     /// Returns the version of the key's document, unless that is a tombstone.
     pub(crate) fn document(&self, key: &Key) -> Option<Version> {
-        let held = self.tree.get(hash_of(key), key)?;
+        let held = self.entry(key)?;
         (!held.is_tombstone).then_some(held.version)
     }
 

@@ -83,11 +83,6 @@ impl KeyspaceState {
         }
     }
 
-    /// Returns whether the index has exactly the version of `document` for `key`.
-    pub(crate) fn is_current(&self, key: &Key, document: &Document) -> bool {
-        self.index.version(key) == Some(document.version)
-    }
-
     /// Returns whether the keyspace has no entries, no local write in progress, and a reliable
     /// index.
     pub(crate) fn is_empty(&self) -> bool {

@@ -39,6 +39,7 @@
 mod arriving;
 pub(crate) mod batch;
 mod cache;
+mod cached_reads;
 mod changing;
 mod fence;
 pub(crate) mod index;
@@ -53,16 +54,14 @@ pub(crate) mod watchers;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use chinwag::{Clock, Node, NodeId, Timestamp};
-use futures_util::future::BoxFuture;
 use tokio::sync::{RwLock, Semaphore};
 
 use super::disk::Disk;
 use super::error::Failure;
 use super::wire::PurgeToken;
-use crate::model::document::{Document, Entry, Version};
+use crate::model::document::{Entry, Version};
 use crate::model::key::Key;
 use crate::model::limits::{BATCH_MAX, TAKEN_LEN_MAX};
 use crate::model::lock;
@@ -299,69 +298,6 @@ impl Documents {
     pub(crate) fn token(&self) -> Result<PurgeToken, Failure> {
         let purges = self.purges.load(Ordering::Acquire);
         Ok(PurgeToken { epoch: self.disk.node()?.epoch().get(), purges })
-    }
-
-    /// Reads the documents of `keys` from the cache, or else from the storage within `timeout`.
-    pub(crate) async fn get_cached(
-        &self,
-        keyspace: &Arc<str>,
-        keys: Vec<Key>,
-        timeout: Duration,
-    ) -> Result<Vec<Option<Document>>, StorageError> {
-        // A storage that never waits is as fast as the cache.
-        if !self.has_cache || !self.disk.has_waited() {
-            return self.get_boxed(keyspace, keys, timeout).await;
-        }
-        if let Some(documents) = self.cached(keyspace, &keys) {
-            return Ok(documents);
-        }
-
-        let documents = self.get_boxed(keyspace, keys.clone(), timeout).await?;
-        for (key, document) in keys.into_iter().zip(&documents) {
-            if let Some(document) = document {
-                lock(&self.cache).insert(keyspace, key, document);
-            }
-        }
-        Ok(documents)
-    }
-
-    /// Reads from the storage. The box keeps this code out of each crate that awaits a get.
-    #[inline(never)]
-    fn get_boxed<'a>(
-        &'a self,
-        keyspace: &'a str,
-        keys: Vec<Key>,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Vec<Option<Document>>, StorageError>> {
-        Box::pin(self.disk.read_within(timeout, self.disk.get(keyspace, keys)))
-    }
-
-    /// Returns the documents of `keys`, if the cache has the current version of each.
-    fn cached(&self, keyspace: &str, keys: &[Key]) -> Option<Vec<Option<Document>>> {
-        // The cache must not hide a failed storage from the user.
-        if self.disk.failure().is_some() {
-            return None;
-        }
-        // A scan may already have shown the result of a write that the index lacks.
-        if keys.iter().any(|key| self.changing.may_have(key)) {
-            return None;
-        }
-
-        let documents = lock(&self.cache).get_all(keyspace, keys)?;
-
-        // Writes never touch the cache, so only the index can tell whether a document is outdated.
-        let keyspace_states = lock(&self.keyspace_states);
-        let state = keyspace_states.get(keyspace)?;
-        let mut pairs = keys.iter().zip(&documents);
-        if state.is_doubtful || !pairs.all(|(key, document)| state.is_current(key, document)) {
-            return None;
-        }
-        Some(documents.into_iter().map(Some).collect())
-    }
-
-    /// Frees the cache of a closed store, and keeps reads that still run from filling it again.
-    pub(super) fn disable_cache(&self) {
-        *lock(&self.cache) = ReadCache::new(0);
     }
 
     /// Subscribes to the keys of `keyspace` that start with `prefix`. Dropping the result ends the
