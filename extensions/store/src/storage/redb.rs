@@ -11,6 +11,8 @@
 //! Disk I/O blocks, and an async runtime's threads must not block. So writes run on a dedicated
 //! thread, and reads on a thread pool. This module is the only one in the crate that does real I/O.
 
+mod ceilings;
+mod cursor;
 mod error;
 mod file;
 mod handle;

@@ -5,9 +5,11 @@ use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 use chinwag_journal::FullFile;
 
+use super::ceilings::StampCeilings;
 use super::error::RedbError;
 use super::layout;
 use super::pacing::Pacing;
+use super::reads;
 use super::recent::{Database, RecentWrites};
 use crate::model::lock;
 
@@ -18,6 +20,8 @@ pub(super) struct StoreFile {
     /// The error for calls after a failure of the disk.
     refusal: Mutex<Option<RedbError>>,
     pacing: Pacing,
+    /// They outlast a reopening, because no other process can write to the file meanwhile.
+    pub(super) ceilings: Mutex<StampCeilings>,
 }
 
 enum FileState {
@@ -31,8 +35,10 @@ enum FileState {
 impl StoreFile {
     pub(super) fn new(database: Database, pacing: Pacing) -> Result<Self, RedbError> {
         let database = finish_opening(database)?;
+        let latest = reads::latest_stamp(&database).map_err(RedbError::of_redb)?;
+        let ceilings = Mutex::new(StampCeilings::new(latest));
         let state = RwLock::new(FileState::Open(database));
-        Ok(Self { state, refusal: Mutex::default(), pacing })
+        Ok(Self { state, refusal: Mutex::default(), pacing, ceilings })
     }
 
     /// Fails after a disk error from which the file has not recovered.

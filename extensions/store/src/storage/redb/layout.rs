@@ -19,10 +19,10 @@ use crate::model::key::Key;
 pub(super) const FORMAT: u64 = 1;
 
 /// The table key of a document: its keyspace's name, then its key.
-type RowKey = (&'static str, &'static [u8]);
+pub(super) type RowKey = (&'static str, &'static [u8]);
 /// A document's row in the versions table: its timestamp, its writer's node id, and whether it is a
 /// tombstone.
-type StoredVersion = (u64, u64, bool);
+pub(super) type StoredVersion = (u64, u64, bool);
 
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-store");
 const VERSIONS: TableDefinition<'static, RowKey, StoredVersion> = TableDefinition::new("versions");
@@ -119,8 +119,8 @@ pub(super) fn is_nearly_empty(reads: &ReadTransaction, len: u64) -> Result<bool,
 
 /// A read-only snapshot of the documents in redb, from one read transaction.
 pub(super) struct TableReader {
-    versions: ReadOnlyTable<RowKey, StoredVersion>,
-    values: ReadOnlyTable<RowKey, &'static [u8]>,
+    pub(super) versions: ReadOnlyTable<RowKey, StoredVersion>,
+    pub(super) values: ReadOnlyTable<RowKey, &'static [u8]>,
 }
 
 impl TableReader {
@@ -174,19 +174,14 @@ impl TableReader {
         Ok(entries)
     }
 
-    pub(super) fn get(&self, keyspace: &str, key: &Key) -> Result<Option<Document>, redb::Error> {
-        let place = (keyspace, key.as_bytes());
-        let Some(held) = self.versions.get(place)? else { return Ok(None) };
-        let (version, is_tombstone) = version(held.value());
-        if is_tombstone {
-            return Ok(Some(Document { version, value: None }));
+    /// Returns the greatest stamp of all documents. It reads every version.
+    pub(super) fn latest_stamp(&self) -> Result<Timestamp, redb::Error> {
+        let mut latest = Timestamp::default();
+        for row in self.versions.iter()? {
+            let (version, _) = version(row?.1.value());
+            latest = latest.max(version.stamp);
         }
-
-        let value = self.values.get(place)?;
-        let value =
-            value.ok_or_else(|| redb::Error::Corrupted("a version without its value".into()))?;
-        let bytes = Bytes::copy_from_slice(value.value());
-        Ok(Some(Document { version, value: Some(bytes) }))
+        Ok(latest)
     }
 
     pub(super) fn version(
@@ -248,6 +243,6 @@ impl<'a> WriteTables<'a> {
     }
 }
 
-fn version((stamp, node, is_tombstone): StoredVersion) -> (Version, bool) {
+pub(super) fn version((stamp, node, is_tombstone): StoredVersion) -> (Version, bool) {
     (Version { stamp: Timestamp::from_raw(stamp), node: NodeId::new(node) }, is_tombstone)
 }

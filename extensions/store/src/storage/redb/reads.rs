@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use chinwag::Bytes;
+use chinwag::{Bytes, Timestamp};
 use redb::Error;
 
+use super::cursor::DocumentCursor;
 use super::layout::{self, TableReader};
 use super::recent::Database;
 use crate::model::document::{Document, Entry, Version};
@@ -85,7 +86,14 @@ pub(super) fn documents(
         version: document.version,
         value: document.value.as_deref().map(Bytes::copy_from_slice),
     };
-    collect_within(look_up(database, &places, copy, TableReader::get)?, len_max)
+
+    let (changes, reader) = look_up(database, &places)?;
+    let mut cursor = DocumentCursor::new(&reader);
+    let documents = changes.into_iter().zip(keys).map(|(change, key)| match change {
+        Some(document) => Ok(document.as_ref().map(copy)),
+        None => cursor.get(keyspace, key),
+    });
+    collect_within(documents, len_max)
 }
 
 /// Returns the version of each key, which is given with its keyspace.
@@ -93,7 +101,23 @@ pub(super) fn versions(
     database: &Database,
     places: &[(&str, &Key)],
 ) -> Result<Vec<Option<Version>>, Error> {
-    look_up(database, places, |document| document.version, TableReader::version)?.collect()
+    let (changes, reader) = look_up(database, places)?;
+    let versions = changes.into_iter().zip(places).map(|(change, (keyspace, key))| match change {
+        Some(document) => Ok(document.map(|document| document.version)),
+        None => reader.version(keyspace, key),
+    });
+    versions.collect()
+}
+
+/// Returns a stamp that no stored document exceeds.
+pub(super) fn latest_stamp(database: &Database) -> Result<Timestamp, Error> {
+    let mut latest = Timestamp::default();
+    let reads = database.read(|recent| {
+        for document in recent.keyspaces.values().flat_map(BTreeMap::values).flatten() {
+            latest = latest.max(document.version.stamp);
+        }
+    })?;
+    Ok(latest.max(TableReader::new(&reads)?.latest_stamp()?))
 }
 
 pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, Error> {
@@ -106,14 +130,14 @@ pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, Err
     if mark.is_some() { Ok(mark) } else { layout::mark(&reads, name) }
 }
 
-/// Returns a result for each of `places`: from its newest change in the journal, or else from the
-/// tables, which are read as the iterator advances.
-fn look_up<T>(
+/// A key's newest change in the journal: its document, or `None` if it was removed.
+type Change = Option<Document>;
+
+/// Returns the change of each of `places` that has one, and the tables as of the same moment.
+fn look_up(
     database: &Database,
     places: &[(&str, &Key)],
-    from_journal: impl Fn(&Document) -> T,
-    from_tables: impl Fn(&TableReader, &str, &Key) -> Result<Option<T>, Error>,
-) -> Result<impl Iterator<Item = Result<Option<T>, Error>>, Error> {
+) -> Result<(Vec<Option<Change>>, TableReader), Error> {
     let mut changes = vec![None; places.len()];
     let reads = database.read(|recent| {
         for (change, &(keyspace, key)) in changes.iter_mut().zip(places) {
@@ -124,9 +148,5 @@ fn look_up<T>(
         }
     })?;
 
-    let reader = TableReader::new(&reads)?;
-    Ok(changes.into_iter().zip(places).map(move |(change, (keyspace, key))| match change {
-        Some(document) => Ok(document.as_ref().map(&from_journal)),
-        None => from_tables(&reader, keyspace, key),
-    }))
+    Ok((changes, TableReader::new(&reads)?))
 }

@@ -457,9 +457,10 @@ fn it_reads_as_a_storage_in_memory_across_checkpoints_and_starts() {
         };
         written.expect("written");
         let documents = storage.get(name, &keys).await.expect("read");
+        let page = storage.get(name, &Vec::from_iter((0..12).map(Key::from))).await.expect("read");
         let names = storage.keyspaces().await.expect("read");
         let mark = storage.load_mark(name).await.expect("read");
-        format!("{found:?} {documents:?} {names:?} {mark:?}")
+        format!("{found:?} {documents:?} {page:?} {names:?} {mark:?}")
     }
 
     let disk = Disk::new();

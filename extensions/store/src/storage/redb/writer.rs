@@ -6,6 +6,7 @@ use std::thread;
 use async_channel::{Receiver, Sender};
 use chinwag::Bytes;
 
+use super::ceilings::StampCeilings;
 use super::error::RedbError;
 use super::handle::FileHandle;
 use super::reads;
@@ -13,6 +14,7 @@ use super::recent::{self, Database};
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::model::limits::DOCUMENT_LEN_MIN;
+use crate::model::lock;
 
 /// The bytes of values at which a transaction takes no further jobs. It bounds a transaction's
 /// memory, and how long its first job waits for the others.
@@ -57,12 +59,14 @@ impl Write {
         })
     }
 
-    /// Returns the keys that this write may change, each with its keyspace.
-    fn places(&self) -> Vec<(&str, &Key)> {
+    /// Returns the keys whose stored versions decide this write's effect, each with its keyspace.
+    fn places_to_compare(&self, ceilings: &StampCeilings) -> Vec<(&str, &Key)> {
         match self {
-            Self::Merge { keyspace, documents } => {
-                documents.iter().map(|(key, _)| (keyspace.as_str(), key)).collect()
-            }
+            Self::Merge { keyspace, documents } => documents
+                .iter()
+                .filter(|(key, document)| !ceilings.is_above(key, document.version.stamp))
+                .map(|(key, _)| (keyspace.as_str(), key))
+                .collect(),
             Self::Purge { keyspace, entries } => {
                 entries.iter().map(|(key, _)| (keyspace.as_str(), key)).collect()
             }
@@ -71,10 +75,11 @@ impl Write {
     }
 
     /// Appends the changes that this write makes to `body`. `versions` has the current versions of
-    /// its places, and is updated.
+    /// the places to compare. It is updated, and so are the `ceilings`.
     fn encode<'a>(
         &'a self,
         versions: &mut BTreeMap<(&'a str, &'a Key), Option<Version>>,
+        ceilings: &mut StampCeilings,
         body: &mut Vec<u8>,
     ) -> Result<(), redb::Error> {
         match self {
@@ -83,6 +88,7 @@ impl Write {
                     let current = versions.entry((keyspace, key)).or_default();
                     if *current < Some(document.version) {
                         *current = Some(document.version);
+                        ceilings.raise(key, document.version.stamp);
                         recent::put_document(body, keyspace, key, Some(document))?;
                     }
                 }
@@ -127,7 +133,7 @@ pub(super) fn perform(handle: &FileHandle, group: Vec<Job>) {
     let is_test = handle.check().is_err() && group.iter().any(is_mark);
     let recovered = if is_test { handle.recover() } else { Ok(()) };
 
-    let done = handle.write(|database| commit(database, &group));
+    let done = handle.write(|database| commit(database, &mut lock(&handle.ceilings), &group));
     for job in group {
         let result = if is_mark(&job) && recovered.is_err() { &recovered } else { &done };
         // Sending fails if the caller has stopped waiting. The write's outcome stands anyway.
@@ -154,7 +160,11 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 /// Commits all jobs of `group` in one transaction. If one job fails, none is committed: the cause
 /// is the disk, so the others would fail too. Only one call may run at a time, because it compares
 /// versions before it commits.
-fn commit(database: &Database, group: &[Job]) -> Result<(), redb::Error> {
+fn commit(
+    database: &Database,
+    ceilings: &mut StampCeilings,
+    group: &[Job],
+) -> Result<(), redb::Error> {
     if group.is_empty() {
         return Ok(());
     }
@@ -168,12 +178,12 @@ fn commit(database: &Database, group: &[Job]) -> Result<(), redb::Error> {
         }
     }
 
-    let places = Vec::from_iter(group.iter().flat_map(|job| job.write.places()));
+    let places = Vec::from_iter(group.iter().flat_map(|job| job.write.places_to_compare(ceilings)));
     let stored = reads::versions(database, &places)?;
     let mut versions = places.into_iter().zip(stored).collect();
     let mut body = Vec::new();
     for job in group {
-        job.write.encode(&mut versions, &mut body)?;
+        job.write.encode(&mut versions, ceilings, &mut body)?;
     }
 
     // A replica cannot start without saving a mark, so documents must leave room for that.
