@@ -1,11 +1,13 @@
 //! `Store::catch_up`, after which a listing has every `Quorum` write (PROTOCOL.md §6.11).
 
 use std::pin::pin;
+use std::time::Duration;
 
+use chinwag::Bytes;
 use chinwag::Consistency::{All, Quorum};
 use chinwag_sim::fault::{Fault, Quality};
 use chinwag_sim::{World, check, millis, secs};
-use chinwag_store::ReadError;
+use chinwag_store::{Keyspace, ReadError};
 use futures_lite::future::poll_once;
 use futures_util::future::{join, join_all};
 
@@ -99,5 +101,94 @@ fn it_fails_without_a_majority_a_vote_or_a_store() {
 
         store.clone().close().await;
         assert!(matches!(store.catch_up().await, Err(ReadError::Closed)));
+    });
+}
+
+fn numbered(deployment: &Deployment, host: u32, number: u64) -> Keyspace {
+    deployment.store(host).keyspace(&format!("k{number}")).expect("a name")
+}
+
+/// Has host 1 write `keys` keys to each of so many `keyspaces`, at `Quorum`. Behind a link that is
+/// down, host 0 misses them.
+async fn write_to_each(deployment: &Deployment, keyspaces: u64, keys: u64, value: &Bytes) {
+    for number in 0..keyspaces {
+        let documents = (0..keys).map(|key| (key, value.clone()));
+        numbered(deployment, 1, number).put_many(documents, Quorum).await.expect("two are there");
+    }
+}
+
+async fn count_with_value(deployment: &Deployment, keyspaces: u64, value: &Bytes) -> usize {
+    let mut count = 0;
+    for number in 0..keyspaces {
+        let page = numbered(deployment, 0, number).scan(.., 1_000).await.expect("it has a copy");
+        let values = page.items.into_iter().map(|(_, document)| document.value);
+        count += values.filter(|found| found.as_ref() == Some(value)).count();
+    }
+    count
+}
+
+#[test]
+fn forty_keyspaces_that_differ_take_five_round_trips() {
+    const ROUND_TRIP: Duration = Duration::from_millis(80);
+    check(0..1, |world| async move {
+        let shape = Shape { configure: seldom_comparing, ..Shape::new(3, 3) };
+        let deployment = Deployment::start(&world, shape).await;
+        write_to_each(&deployment, 40, 300, &"old".into()).await;
+        world.run_for(secs(5)).await;
+
+        world.now_goes_wrong().partition([0], [1]);
+        world.now_goes_wrong().delay(ROUND_TRIP / 2, Duration::ZERO);
+        world.run_for(millis(1)).await;
+        let writes = (0..40).map(|number| {
+            let keyspace = numbered(&deployment, 1, number);
+            async move { keyspace.put_many((0..3).map(|key| (key, "new")), Quorum).await }
+        });
+        for written in join_all(writes).await {
+            written.expect("two are there");
+        }
+        assert_eq!(count_with_value(&deployment, 40, &"new".into()).await, 0);
+
+        let began = world.now();
+        deployment.store(0).catch_up().await.expect("two are there");
+        let took = world.now() - began;
+        println!("catching up took {took:?}");
+        assert!(took < 5 * ROUND_TRIP + ROUND_TRIP / 2, "{took:?}");
+        assert_eq!(count_with_value(&deployment, 40, &"new".into()).await, 120);
+    });
+}
+
+#[test]
+fn more_keyspaces_than_are_compared_at_once_all_arrive() {
+    check(0..1, |world| async move {
+        let deployment = with_a_link_down(&world).await;
+        let value = Bytes::from("missed");
+        write_to_each(&deployment, 150, 2, &value).await;
+
+        deployment.store(0).catch_up().await.expect("two are there");
+        assert_eq!(count_with_value(&deployment, 150, &value).await, 300);
+    });
+}
+
+/// The keyspaces lack 16 MB together, of which one round trip may bring about one batch.
+#[test]
+fn keyspaces_that_are_fetched_together_share_the_size_of_one_reply() {
+    const ROUND_TRIP: Duration = Duration::from_secs(1);
+    check(0..1, |world| async move {
+        let deployment = with_a_link_down(&world).await;
+        let value = Bytes::from(vec![7; 50_000]);
+        write_to_each(&deployment, 16, 20, &value).await;
+        let quality = Quality { delay: ROUND_TRIP, ..Quality::default() };
+        world.now_goes_wrong().fault(Fault::Link { from: vec![0], to: vec![2], quality });
+        world.run_for(millis(1)).await;
+
+        let store = deployment.store(0);
+        let first_replies = async {
+            world.run_for(2 * ROUND_TRIP + ROUND_TRIP / 2).await;
+            store.stats().fetched
+        };
+        let (caught_up, fetched) = join(store.catch_up(), first_replies).await;
+        caught_up.expect("two are there");
+        assert!((16..=16 * 6).contains(&fetched), "{fetched} documents");
+        assert_eq!(count_with_value(&deployment, 16, &value).await, 320);
     });
 }

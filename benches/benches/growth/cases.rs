@@ -75,6 +75,8 @@ pub(crate) const CASES: &[Case] = cases! {
     "store: N watches are opened and dropped", 1_000, on_tokio(store::open_watches);
     "store: N watches get a change each", 500, on_tokio(store::notify_watches);
     "store: 100 calls of `catch_up` on N keys", 2_000, on_tokio(store::catch_up);
+    "store: 100 calls of `catch_up` on N keyspaces", 25, on_tokio(store::catch_up_keyspaces);
+    "store: 100 views of N strings are put and read", 200, on_tokio(store::views);
     "store: a replica returns, and lacks N keys", 2_000, on_tokio(store::rejoin);
     "store: a new replica copies N keys", 2_000, on_tokio(store::join);
     "store: a replica with N keys retires", 2_000, on_tokio(store::retire);

@@ -4,6 +4,7 @@ pub(crate) mod file;
 
 use std::time::Duration;
 
+use chinwag::View;
 use chinwag_store::limits::{BATCH_MAX, VALUE_LEN_MAX};
 use chinwag_store::{Bytes, Consistency, Keyspace, MemoryStorage, Storage, Store, StoreExtension};
 use chinwag_tokio::Node;
@@ -181,6 +182,39 @@ pub(crate) async fn catch_up(trial: &Trial) -> Outcome {
     let meter = Meter::start();
     for _ in 0..100 {
         cluster.stores[1].catch_up().await?;
+    }
+    Ok(meter.stop())
+}
+
+pub(crate) async fn catch_up_keyspaces(trial: &Trial) -> Outcome {
+    let keys = trial.keys(100);
+    let cluster = Cluster::start(&[]).await?;
+    for number in 0..trial.size {
+        fill(&cluster.stores[0].keyspace(&number.to_string())?, &keys, Consistency::All).await?;
+    }
+
+    let meter = Meter::start();
+    for _ in 0..100 {
+        cluster.stores[1].catch_up().await?;
+    }
+    Ok(meter.stop())
+}
+
+#[chinwag::message]
+struct Basket {
+    items: Vec<String>,
+}
+
+pub(crate) async fn views(trial: &Trial) -> Outcome {
+    let basket = View::of(&Basket { items: trial.keys(trial.size) })?;
+    let keys = trial.keys(100);
+    let Cluster { keyspace, .. } = &Cluster::start(&[]).await?;
+
+    let meter = Meter::start();
+    for key in &keys {
+        keyspace.put(key, &basket, Consistency::Quorum).await?;
+        let found = keyspace.get_view::<Basket>(key, Consistency::Quorum).await?;
+        assert_eq!(found.map(|basket| basket.items.len()), Some(trial.size));
     }
     Ok(meter.stop())
 }

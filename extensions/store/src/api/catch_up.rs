@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chinwag::{Code, Consistency, Status};
+use chinwag::Consistency;
 use futures_util::future::{self, BoxFuture, WeakShared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -16,7 +16,7 @@ use super::store::Store;
 use crate::model::lock;
 use crate::replica::error::{ReadError, TooFew};
 use crate::roster::replica_set::ReplicaSet;
-use crate::sync::exchange::{Exchange, ExchangeGoal};
+use crate::sync::exchange::Exchange;
 use crate::sync::selection::Access;
 use crate::sync::shared::Shared;
 
@@ -28,8 +28,11 @@ impl Store {
     /// call. Local reads, such as [`Keyspace::scan`](crate::Keyspace::scan), then see them.
     ///
     /// The replica compares all its keyspaces with a majority of the voters, and copies what it
-    /// lacks. A comparison that is already running could miss a write. So all calls that arrive
-    /// meanwhile wait for it, and share the next one.
+    /// lacks. That takes one round trip if nothing differs. Busy keyspaces of up to 3,000 keys take
+    /// five, and each factor of 16 in their size adds one.
+    ///
+    /// A comparison that is already running could miss a write. So all calls that arrive meanwhile
+    /// wait for it, and share the next one.
     ///
     /// # Errors
     /// [`ReadError::NotReady`] if the replica is not a [ready](Self::ready) voter. Otherwise as a
@@ -124,10 +127,9 @@ async fn run_round(shared: &Shared) -> Result<(), ReadError> {
     }
 }
 
-/// Runs exchanges with the live voters, until as many have ended as a `Quorum` read needs answers.
+/// Pulls from the live voters, until as many pulls have ended as a `Quorum` read needs answers.
 async fn compare_with_quorum(shared: &Shared) -> Result<(), ReadError> {
     let node = shared.replica.node()?;
-    let asked = shared.readiness.evidence().tick();
     let until = node.now().mono + shared.config.timeout;
     let plan = shared.plan(&node, (Consistency::Quorum, Access::Read), until);
     let plan = plan.await.map_err(ReadError::Select)?;
@@ -135,18 +137,10 @@ async fn compare_with_quorum(shared: &Shared) -> Result<(), ReadError> {
 
     let roster = plan.state.roster().id();
     let needed = plan.quota.needed();
-    let compare = async |peer| {
-        // An exchange that resumes an earlier one can miss the writes since then.
-        while Exchange::run(shared, peer, ExchangeGoal::Equalise).await? < asked {}
-
-        let counts = shared.readiness.evidence().compared(roster, asked).contains(&peer);
-        if counts { Ok(()) } else { Err(Status::new(Code::AppError, "the voters have changed")) }
-    };
-    let compare = &compare;
+    let pull = |peer| Exchange::pull(shared, peer, roster).map(move |pulled| (peer, pulled));
 
     let voters = BTreeSet::from_iter(plan.quota.order.iter().map(|(id, _)| *id));
-    let mut running: FuturesUnordered<_> =
-        voters.into_iter().map(|peer| async move { (peer, compare(peer).await) }).collect();
+    let mut running = FuturesUnordered::from_iter(voters.into_iter().map(pull));
 
     // Both numbers include the local replica.
     let mut few = TooFew { answered: 1, needed: needed + 1, failures: Vec::new() };

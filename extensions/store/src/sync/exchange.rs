@@ -17,13 +17,15 @@
 //! the keyspaces: it descends where the hash sums differ, and fetches the peer's newer documents.
 //! The local documents that the peer lacks are the *surplus*, and `Surplus::choose` decides whether
 //! to send them. An interrupted walk is resumed by the next exchange, which then counts from the
-//! first one's start.
+//! first one's start. The module `pull` has the quicker exchange of `Store::catch_up`.
 //!
 //! A joining replica that is in the roster first makes an extra walk with a voter, in which it
 //! drops its surplus up to that voter's watermark (§6.5.6). It skips that walk if it is *intact*,
 //! which means that every purge since it began to vote has waited for it.
 
 mod bootstrap;
+mod opening;
+mod pull;
 mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,11 +38,11 @@ use futures_util::future::join_all;
 
 use crate::model::document::{Entry, Version};
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_MAX, COMPARE_MAX, KEYSPACES_HELD_MAX, LISTED_MAX, RANGES_MAX};
+use crate::model::limits::{BATCH_MAX, COMPARE_MAX, LISTED_MAX, RANGES_MAX};
 use crate::model::lock;
 use crate::model::range::{CHILDREN, DEPTH_MAX, Range, hash_of};
 use crate::replica::documents::index::Listed;
-use crate::replica::wire::{self, ArchivedCompared, ArchivedRootsReply, Compare, Invalid};
+use crate::replica::wire::{ArchivedCompared, Compare};
 use crate::replica::{Failure, Replica};
 use crate::roster::ledger::PeerLedger;
 use crate::roster::participants::ReplicaId;
@@ -49,9 +51,9 @@ use crate::roster::summary::{Phase, ReplicaSummary};
 use crate::roster::{RosterId, StorageId};
 use crate::sync::evidence::Tick;
 use crate::sync::peers;
-use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
 
+use opening::Opening;
 pub(crate) use transfer::is_unfinished;
 use transfer::{EMPTIED, ExchangeClient};
 
@@ -185,20 +187,9 @@ impl<'a> Exchange<'a> {
         peer: NodeId,
         purpose: ExchangeGoal,
     ) -> Result<Tick, Status> {
-        let begun = shared.readiness.evidence().tick();
         let replica = &shared.replica;
-        let began_at = Timestamp::at(replica.node()?.now().wall);
-        let timeout = shared.config.timeout;
-        let client = replica.node()?.client::<StoreService>(peer).timeout(timeout);
-
-        let (mut reply, mut theirs, mut summary) = peers::ask_roots(replica, &client).await?;
-        if !replica.standing.state().agrees(&summary) {
-            // The two replicas differ in roster or participants, and a greeting reconciles them.
-            let until = replica.node()?.now().mono + timeout;
-            peers::greet(replica, peer, until).await?;
-            (reply, theirs, summary) = peers::ask_roots(replica, &client).await?;
-        }
-        let roots = replica.checked(roots_of(&reply.body))?;
+        let opening = Opening::with(shared, peer).await?;
+        let Opening { begun, summary, ref theirs, ref roots, .. } = opening;
 
         let is_handing_over = purpose == ExchangeGoal::HandOver;
         // A replica that is catching up uses one peer at a time, or each would send it everything.
@@ -206,9 +197,7 @@ impl<'a> Exchange<'a> {
         let _only_one = if is_behind { Some(shared.catching_up.lock().await) } else { None };
 
         let state = replica.standing.state();
-        // The peer counts as a voter only under the local roster, and if it knows of no purge that
-        // it has missed.
-        let is_voter = summary.counts_in(state.roster(), peer) && theirs.has_latest_generation;
+        let is_voter = opening.is_with_voter(&state);
         // Only the copies on voters count for a hand-over.
         if is_handing_over && !summary.votes_in(state.roster(), peer) {
             return Err(Status::new(Code::AppError, EMPTIED));
@@ -222,19 +211,13 @@ impl<'a> Exchange<'a> {
         }
 
         let surplus = Surplus::choose(purpose, &state, summary, theirs.watermark);
-        let epoch = replica.node()?.members().get(peer).map(|member| member.epoch.get());
-        let ReplicaSummary { phase, storage, roster, .. } = summary;
-        let params =
-            ExchangeParams { epoch, phase, storage, roster, fetches: !is_handing_over, surplus };
-        let transfer = ExchangeClient::new(replica, peer, summary)?;
-        let lost = AtomicUsize::new(0);
-        let mut exchange = Self { shared, replica, transfer, peer, params, begun, began_at, lost };
+        let mut exchange = Self::new(shared, &opening, !is_handing_over, surplus)?;
 
         // Only a voter's documents show which keys were deleted, so only a voter serves for this.
         if is_voter && is_behind && shared.readiness.must_drop_zombies(&state) {
-            exchange.drop_zombies(&state, &theirs, &roots).await?;
+            exchange.drop_zombies(&state, theirs, roots).await?;
         }
-        let walked = exchange.keyspaces(&roots).await;
+        let walked = exchange.keyspaces(roots).await;
         let Walk { begun, began_at, .. } =
             walked.inspect_err(|status| exchange.note_failure(status))?;
 
@@ -244,13 +227,30 @@ impl<'a> Exchange<'a> {
             // The peer's ledger `theirs` describes its documents at the start of this exchange. A
             // resumed walk may have missed some of those.
             if begun == exchange.begun && state.join.is_joining {
-                exchange.inherit_missed(&state, &theirs).await?;
+                exchange.inherit_missed(&state, theirs).await?;
             }
             shared.readiness.evidence().note_compared(state.roster().id(), peer, begun);
             shared.readiness.note_copied();
             replica.standing.notify_change();
         }
         Ok(begun)
+    }
+
+    fn new(
+        shared: &'a Shared,
+        opening: &Opening,
+        fetches: bool,
+        surplus: Surplus,
+    ) -> Result<Self, Failure> {
+        let replica = &shared.replica;
+        let Opening { peer, begun, began_at, summary, .. } = *opening;
+        let epoch = replica.node()?.members().get(peer).map(|member| member.epoch.get());
+        let ReplicaSummary { phase, storage, roster, .. } = summary;
+        let params = ExchangeParams { epoch, phase, storage, roster, fetches, surplus };
+
+        let transfer = ExchangeClient::new(replica, peer, summary)?;
+        let lost = AtomicUsize::new(0);
+        Ok(Self { shared, replica, transfer, peer, params, begun, began_at, lost })
     }
 
     /// Records that a sick peer, whose exchanges keep failing, has answered and failed once more.
@@ -660,15 +660,6 @@ impl<'a> Exchange<'a> {
         }
         Ok(())
     }
-}
-
-/// Validates a `Roots` reply, and returns the peer's root hash for each keyspace.
-fn roots_of(reply: &ArchivedRootsReply) -> Result<BTreeMap<String, u64>, Invalid> {
-    if reply.roots.len() > KEYSPACES_HELD_MAX {
-        return Err(Invalid("the number of its keyspaces"));
-    }
-    let roots = reply.roots.iter();
-    roots.map(|root| Ok((wire::keyspace(&root.0)?.to_owned(), root.1.to_native()))).collect()
 }
 
 /// Converts an entry of a `Compare` reply: a key hash, a timestamp and the writer's node id.

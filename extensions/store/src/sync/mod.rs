@@ -27,6 +27,7 @@ pub(crate) mod discovery;
 mod evidence;
 pub(crate) mod exchange;
 pub(crate) mod exchanger;
+mod fetch_limit;
 pub(crate) mod gather;
 mod greetings;
 mod horizons;

@@ -30,9 +30,7 @@ use chinwag::{Code, Context, Service, Status, Timestamp, View};
 
 use crate::model::document::Document;
 use crate::model::key::Key;
-use crate::model::limits::{
-    BATCH_LEN_MAX, BATCH_MAX, COMPARE_MAX, RANGES_MAX, SCANNED_LEN_MAX, SCANNED_MAX,
-};
+use crate::model::limits::{BATCH_MAX, COMPARE_MAX, RANGES_MAX, SCANNED_LEN_MAX, SCANNED_MAX};
 use crate::model::range::Range;
 use crate::replica::members;
 use crate::replica::wire::{
@@ -51,6 +49,7 @@ use crate::roster::raw::Bounds;
 use crate::roster::summary::{self, ReplicaSummary};
 use crate::storage::any::StorageError;
 use crate::sync::evidence::RequestId;
+use crate::sync::fetch_limit::FetchLimit;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
 use crate::sync::shared::Shared;
 use crate::sync::{acceptor, collector, horizons};
@@ -232,7 +231,7 @@ impl Handler<Fetch> for StoreService {
 
         let freshness = self.replica.standing.freshness(None)?;
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
-        self.fetch(freshness, keyspace, &ranges, after).await
+        self.fetch(freshness, keyspace, &ranges, after, FetchLimit::of(cx.headers())).await
     }
 }
 
@@ -245,14 +244,16 @@ impl StoreService {
         keyspace: &str,
         ranges: &[Range],
         mut after: Option<Key>,
+        FetchLimit(len_max): FetchLimit,
     ) -> Result<Fetched, Status> {
         let mut fetched = Fetched { freshness, documents: Vec::new(), more: None };
         let mut len = 0;
         for (range, at) in ranges.iter().zip(0_u32..) {
-            let room = if len < BATCH_LEN_MAX { BATCH_MAX - fetched.documents.len() } else { 0 };
+            let room = if len < len_max { BATCH_MAX - fetched.documents.len() } else { 0 };
             let entries = self.replica.documents.keys(keyspace, *range, after.as_ref(), room);
             let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
-            let got = self.replica.get_some(keyspace, &keys).await.map_err(storage_failed)?;
+            let got =
+                self.replica.get_within(keyspace, &keys, len_max).await.map_err(storage_failed)?;
 
             // The reply is full, or a document did not fit, so the caller must resume here.
             if got.len() == room || got.len() < keys.len() {

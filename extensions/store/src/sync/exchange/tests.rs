@@ -7,14 +7,15 @@ use chinwag_sim::{World, check, millis, secs};
 
 use super::transfer::TOO_LONG;
 use super::*;
-use crate::limits::EXCHANGE_TIMEOUTS_MAX;
+use crate::limits::{EXCHANGE_TIMEOUTS_MAX, KEYSPACES_HELD_MAX};
 use crate::replica::wire::{
-    Compared, Doc, Fetch, Fetched, PurgeToken, RawFreshness, Replicate, Roots, RootsReply, Scan,
-    Scanned, Seqno,
+    self, Compared, Doc, Fetch, Fetched, PurgeToken, RawFreshness, Replicate, Roots, RootsReply,
+    Scan, Scanned, Seqno,
 };
 use crate::roster::ledger::{self, Ledger};
 use crate::roster::raw::later;
 use crate::roster::summary;
+use crate::sync::service::StoreService;
 use crate::{Consistency, Document, MemoryStorage, Storage, Store, StoreExtension};
 
 /// Returns the summary of a fake peer in `phase`, which has the roster and the participants of

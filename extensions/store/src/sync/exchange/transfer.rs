@@ -29,12 +29,13 @@ use crate::model::limits::{EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX};
 use crate::model::range::{Range, hash_of};
 use crate::replica::disk::queue::Background;
 use crate::replica::wire::{
-    self, ArchivedFetched, ArchivedReplicateReply, Fetch, Freshness, Invalid, Replicate,
+    self, ArchivedFetched, ArchivedReplicateReply, Fetch, Fetched, Freshness, Invalid, Replicate,
     ReplicateReply,
 };
 use crate::replica::writing::Sender;
 use crate::replica::{Failure, Replica};
 use crate::roster::summary::ReplicaSummary;
+use crate::sync::fetch_limit::FetchLimit;
 use crate::sync::peers::{self, NOT_A_REPLICA};
 use crate::sync::service::StoreService;
 
@@ -67,6 +68,10 @@ pub(super) struct ExchangeClient<'a> {
     deadline: Instant,
     /// The number of requests since a transfer last gave either side a newer document.
     idle: AtomicUsize,
+    /// The limit of `idle`.
+    idle_max: AtomicUsize,
+    /// The number of keyspaces that are being compared at once, and share the limits of one.
+    keyspaces: AtomicUsize,
     /// The sizing of the batches for the local storage, and of those for the peer's.
     fetches: Background<'a>,
     pushes: Background<'a>,
@@ -85,7 +90,24 @@ impl<'a> ExchangeClient<'a> {
         let deadline = node.now().mono + time_max;
         let fetches = replica.disk.queue.background();
         let pushes = replica.disk.queue.background();
-        Ok(Self { replica, client, summary, deadline, idle: 0.into(), fetches, pushes })
+        Ok(Self {
+            replica,
+            client,
+            summary,
+            deadline,
+            idle: 0.into(),
+            idle_max: EXCHANGE_IDLE_MAX.into(),
+            keyspaces: 1.into(),
+            fetches,
+            pushes,
+        })
+    }
+
+    /// Divides the bytes of a fetch and the documents of a stored batch among `keyspaces`, which
+    /// are compared at once. Each of them may send as many idle requests as one alone.
+    pub(super) fn share_among(&self, keyspaces: usize) {
+        self.keyspaces.store(keyspaces.max(1), Relaxed);
+        self.idle_max.fetch_max(keyspaces * EXCHANGE_IDLE_MAX, Relaxed);
     }
 
     /// Fetches and stores the peer's documents in `ranges` of the keyspace `name`.
@@ -96,7 +118,7 @@ impl<'a> ExchangeClient<'a> {
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
             let token = self.replica.documents.token()?;
             let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
-            let reply = self.ask(&fetch).await?;
+            let reply = self.ask_for_share(&fetch).await?;
 
             let bounds = self.replica.bounds()?;
             let mut documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
@@ -105,7 +127,8 @@ impl<'a> ExchangeClient<'a> {
 
             // The reply is stored in batches of the size that the local storage allows now.
             loop {
-                let count = documents.len().min(self.fetches.batch_max());
+                let keyspaces = self.keyspaces.load(Relaxed);
+                let count = documents.len().min(self.fetches.batch_max().div_ceil(keyspaces));
                 let taken = self.take(name, freshness, documents.drain(..count).collect());
                 match self.fetches.timed(count, taken).await? {
                     ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
@@ -123,6 +146,19 @@ impl<'a> ExchangeClient<'a> {
             after = next;
         }
         Ok(())
+    }
+
+    /// Sends `fetch` like [`Self::ask`], and limits the reply to the share of one keyspace.
+    async fn ask_for_share(&self, fetch: &Fetch) -> Result<Received<Fetched>, Status> {
+        let keyspaces = self.keyspaces.load(Relaxed);
+        if keyspaces == 1 {
+            return self.ask(fetch).await;
+        }
+
+        self.may_ask()?;
+        let len_max = FetchLimit::share_of(keyspaces).to_header();
+        let request = self.client.request::<Fetch>(fetch).header(FetchLimit::HEADER, &len_max);
+        self.body_of(request.map_err(peers::unsent)?.send().await?)
     }
 
     /// Stores documents from a reply of the peer. Resets the count of idle requests if any document
@@ -215,7 +251,7 @@ impl<'a> ExchangeClient<'a> {
         if self.replica.node()?.now().mono >= self.deadline {
             return Err(Status::new(Code::AppError, TOO_LONG));
         }
-        if self.idle.fetch_add(1, Relaxed) >= EXCHANGE_IDLE_MAX {
+        if self.idle.fetch_add(1, Relaxed) >= self.idle_max.load(Relaxed) {
             return Err(Status::new(Code::AppError, IDLE));
         }
         Ok(())
