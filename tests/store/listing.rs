@@ -169,26 +169,30 @@ fn more_keyspaces_than_are_compared_at_once_all_arrive() {
     });
 }
 
-/// The keyspaces lack 16 MB together, of which one round trip may bring about one batch.
 #[test]
-fn keyspaces_that_are_fetched_together_share_the_size_of_one_reply() {
+fn large_differences_are_fetched_one_keyspace_at_a_time() {
     const ROUND_TRIP: Duration = Duration::from_secs(1);
-    check(0..1, |world| async move {
-        let deployment = with_a_link_down(&world).await;
-        let value = Bytes::from(vec![7; 50_000]);
-        write_to_each(&deployment, 16, 20, &value).await;
-        let quality = Quality { delay: ROUND_TRIP, ..Quality::default() };
-        world.now_goes_wrong().fault(Fault::Link { from: vec![0], to: vec![2], quality });
-        world.run_for(millis(1)).await;
+    // The keyspaces have too many documents for `FetchFew`, or too large ones.
+    for (keys, len) in [(65, 1), (1, 17_000)] {
+        check(0..1, |world| async move {
+            let deployment = with_a_link_down(&world).await;
+            let value = Bytes::from(vec![7; len]);
+            write_to_each(&deployment, 4, keys, &value).await;
+            let quality = Quality { delay: ROUND_TRIP, ..Quality::default() };
+            world.now_goes_wrong().fault(Fault::Link { from: vec![0], to: vec![2], quality });
+            world.run_for(millis(1)).await;
 
-        let store = deployment.store(0);
-        let first_replies = async {
-            world.run_for(2 * ROUND_TRIP + ROUND_TRIP / 2).await;
-            store.stats().fetched
-        };
-        let (caught_up, fetched) = join(store.catch_up(), first_replies).await;
-        caught_up.expect("two are there");
-        assert!((16..=16 * 6).contains(&fetched), "{fetched} documents");
-        assert_eq!(count_with_value(&deployment, 16, &value).await, 320);
-    });
+            // The third round trip is the first fetch, after the roots and the declined requests.
+            let store = deployment.store(0);
+            let before = store.stats().fetched;
+            let first_fetch = async {
+                world.run_for(3 * ROUND_TRIP + ROUND_TRIP / 2).await;
+                store.stats().fetched - before
+            };
+            let (caught_up, fetched) = join(store.catch_up(), first_fetch).await;
+            caught_up.expect("two are there");
+            assert_eq!(fetched, keys);
+            assert_eq!(count_with_value(&deployment, 4, &value).await as u64, 4 * keys);
+        });
+    }
 }

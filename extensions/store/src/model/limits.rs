@@ -70,6 +70,12 @@ pub const COMPARE_MAX: usize = 64;
 /// differences that a few comparisons of [`COMPARE_MAX`] ranges find.
 pub const RANGES_MAX: usize = 256;
 
+/// The most documents in a reply to `FetchFew`.
+pub(crate) const FEW_MAX: usize = 64;
+
+/// The most bytes of keys and values in a reply to `FetchFew`.
+pub(crate) const FEW_LEN_MAX: usize = 16 << 10;
+
 /// The maximum number of entries that a replica lists for one compared key-hash range. For a fuller
 /// range it sends the checksums of the subranges instead. A range of a single hash has no
 /// subranges, so its colliding keys are listed even beyond this limit.

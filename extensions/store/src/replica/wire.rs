@@ -188,6 +188,14 @@ pub(crate) struct Fetched {
     pub(crate) more: Option<(u32, Option<Vec<u8>>)>,
 }
 
+/// A request for the documents in hash ranges, if they are at most `FEW_MAX` and `FEW_LEN_MAX`. The
+/// reply has all of them, or is `None` (PROTOCOL.md §6.11.1).
+#[message(name = "fetch_few", reply = Option<Fetched>, idempotent)]
+pub(crate) struct FetchFew {
+    pub(crate) keyspace: String,
+    pub(crate) ranges: Vec<(u8, u64)>,
+}
+
 /// A request for the next page of a keyspace's documents, in key order. A joining replica copies
 /// with it (PROTOCOL.md §6.4.6).
 #[message(name = "scan", reply = Scanned, idempotent)]

@@ -27,7 +27,6 @@ pub(crate) mod discovery;
 mod evidence;
 pub(crate) mod exchange;
 pub(crate) mod exchanger;
-mod fetch_limit;
 pub(crate) mod gather;
 mod greetings;
 mod horizons;

@@ -30,12 +30,15 @@ use chinwag::{Code, Context, Service, Status, Timestamp, View};
 
 use crate::model::document::Document;
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_MAX, COMPARE_MAX, RANGES_MAX, SCANNED_LEN_MAX, SCANNED_MAX};
+use crate::model::limits::{
+    BATCH_LEN_MAX, BATCH_MAX, COMPARE_MAX, FEW_LEN_MAX, FEW_MAX, RANGES_MAX, SCANNED_LEN_MAX,
+    SCANNED_MAX,
+};
 use crate::model::range::Range;
 use crate::replica::members;
 use crate::replica::wire::{
     self, Agree, Agreed, ArchivedRawFreshness, AskReceipts, Compare, Compared, Confirm, Confirmed,
-    Doc, Fetch, Fetched, Invalid, List, ListReply, MergeRecords, Motion, Named, Purge,
+    Doc, Fetch, FetchFew, Fetched, Invalid, List, ListReply, MergeRecords, Motion, Named, Purge,
     RawFreshness, Read, ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply,
     Scan, Scanned,
 };
@@ -49,7 +52,6 @@ use crate::roster::raw::Bounds;
 use crate::roster::summary::{self, ReplicaSummary};
 use crate::storage::any::StorageError;
 use crate::sync::evidence::RequestId;
-use crate::sync::fetch_limit::FetchLimit;
 use crate::sync::peers::{NOT_A_REPLICA, unsent};
 use crate::sync::shared::Shared;
 use crate::sync::{acceptor, collector, horizons};
@@ -58,6 +60,9 @@ use crate::sync::{acceptor, collector, horizons};
 pub(crate) struct StoreService {
     replica: Arc<Replica>,
     shared: Arc<Shared>,
+    /// The lock under which `FetchFew` reads. Those requests come many at once, and a storage may
+    /// make its writes wait for all reads that have begun (PROTOCOL.md §6.1.9).
+    reading_few: tokio::sync::Mutex<()>,
 }
 
 impl Service for StoreService {
@@ -67,13 +72,13 @@ impl Service for StoreService {
         methods.add::<Replicate>().add::<Read>();
         methods.add::<Roots>().add::<Compare>().add::<Fetch>().add::<Scan>();
         methods.add::<Confirm>().add::<Purge>().add::<Agree>().add::<MergeRecords>();
-        methods.add::<AskReceipts>().add::<List>();
+        methods.add::<AskReceipts>().add::<List>().add::<FetchFew>();
     }
 }
 
 impl StoreService {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { replica: shared.replica.clone(), shared }
+        Self { replica: shared.replica.clone(), shared, reading_few: tokio::sync::Mutex::new(()) }
     }
 
     /// Refuses a caller that the local member table does not list as a replica (PROTOCOL.md
@@ -231,7 +236,7 @@ impl Handler<Fetch> for StoreService {
 
         let freshness = self.replica.standing.freshness(None)?;
         self.replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
-        self.fetch(freshness, keyspace, &ranges, after, FetchLimit::of(cx.headers())).await
+        self.fetch(freshness, keyspace, &ranges, after).await
     }
 }
 
@@ -244,16 +249,14 @@ impl StoreService {
         keyspace: &str,
         ranges: &[Range],
         mut after: Option<Key>,
-        FetchLimit(len_max): FetchLimit,
     ) -> Result<Fetched, Status> {
         let mut fetched = Fetched { freshness, documents: Vec::new(), more: None };
         let mut len = 0;
         for (range, at) in ranges.iter().zip(0_u32..) {
-            let room = if len < len_max { BATCH_MAX - fetched.documents.len() } else { 0 };
+            let room = if len < BATCH_LEN_MAX { BATCH_MAX - fetched.documents.len() } else { 0 };
             let entries = self.replica.documents.keys(keyspace, *range, after.as_ref(), room);
             let keys: Vec<Key> = entries.into_iter().map(|entry| entry.key).collect();
-            let got =
-                self.replica.get_within(keyspace, &keys, len_max).await.map_err(storage_failed)?;
+            let got = self.replica.get_some(keyspace, &keys).await.map_err(storage_failed)?;
 
             // The reply is full, or a document did not fit, so the caller must resume here.
             if got.len() == room || got.len() < keys.len() {
@@ -270,6 +273,34 @@ impl StoreService {
             after = None;
         }
         Ok(fetched)
+    }
+}
+
+impl Handler<FetchFew> for StoreService {
+    async fn handle(&self, cx: &Context, asked: View<FetchFew>) -> Result<Option<Fetched>, Status> {
+        self.admit_question(cx)?;
+        let replica = &self.replica;
+        let keyspace = replica.checked(wire::keyspace(&asked.keyspace))?;
+        let ranges = replica.checked(wire::ranges(&asked.ranges, FEW_MAX))?;
+
+        let _reading = self.reading_few.lock().await;
+        let freshness = replica.standing.freshness(None)?;
+        replica.documents.rebuild_if_doubtful(keyspace).await.map_err(storage_failed)?;
+
+        // One key too many is enough to decline.
+        let in_range = |range| replica.documents.keys(keyspace, range, None, FEW_MAX + 1);
+        let entries = ranges.into_iter().flat_map(in_range).take(FEW_MAX + 1);
+        let keys = Vec::from_iter(entries.map(|entry| entry.key));
+        if keys.len() > FEW_MAX {
+            return Ok(None);
+        }
+
+        let got = replica.get_within(keyspace, &keys, FEW_LEN_MAX).await.map_err(storage_failed)?;
+        let documents = replica.docs(&got)?;
+        if got.len() < keys.len() || documents.iter().map(len_of).sum::<usize>() > FEW_LEN_MAX {
+            return Ok(None);
+        }
+        Ok(Some(Fetched { freshness, documents, more: None }))
     }
 }
 

@@ -1,13 +1,14 @@
 //! Reads at a consistency level, with read repair (PROTOCOL.md §6.3.5).
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 use chinwag::{Consistency, Node, NodeId, Status};
 use futures_util::FutureExt as _;
-use futures_util::future::try_join;
+use futures_util::future::{try_join, try_maybe_done};
 
 use super::{Keyspace, refused};
 use crate::model::document::{Document, Version};
@@ -127,21 +128,6 @@ impl Keyspace {
         self.shared.replica.documents.get_cached(&self.name, keys, timeout).await
     }
 
-    /// Returns the local version of each of `keys`. It reads the storage only if the index is
-    /// doubtful.
-    async fn local_versions(
-        &self,
-        keys: &[Key],
-        timeout: Duration,
-    ) -> Result<Vec<Option<Version>>, StorageError> {
-        if let Some(versions) = self.shared.replica.documents.indexed_versions(&self.name, keys) {
-            return Ok(versions);
-        }
-
-        let documents = self.read_local(keys, timeout).await?;
-        Ok(documents.into_iter().map(|document| Some(document?.version)).collect())
-    }
-
     /// Makes one attempt to read `keys` from the replicas that `plan` selects, by the deadline
     /// `until`. A read of the local storage may take `timeout`. Returns the newest document of each
     /// key.
@@ -161,22 +147,28 @@ impl Keyspace {
         let is_merging = plan.merging.contains(&replica.me) && plan.state.is_intact();
         let is_remote = plan.counted != CountRule::Copies && !plan.state.is_voting() && !is_merging;
 
-        let local = async {
+        let mut local = pin!(try_maybe_done(async {
             if is_remote {
                 Ok(vec![None; keys.len()])
             } else {
                 self.read_local(keys, timeout).await
             }
-        };
+        }));
         if plan.quota.needed() == 0 || keys.is_empty() {
-            return Ok(Ok(local.await?));
+            local.as_mut().await?;
+            return Ok(Ok(local.take_output().expect("it is done")));
         }
 
         // The request names the local versions, so that a peer sends only newer documents.
-        let versions = if is_remote {
-            vec![None; keys.len()]
-        } else {
-            self.local_versions(keys, timeout).await?
+        let indexed = replica.documents.indexed_versions(&self.name, keys);
+        let versions = match indexed {
+            Some(versions) if !is_remote => versions,
+            // The index is doubtful, or may list documents that the result must ignore.
+            _ => {
+                local.as_mut().await?;
+                let held = local.as_mut().output_mut().expect("it is done");
+                held.iter().map(|document| Some(document.as_ref()?.version)).collect()
+            }
         };
         let asked: Vec<(Key, Option<Version>)> = keys.iter().cloned().zip(versions).collect();
         let repair_failure = OnceLock::new();
@@ -188,7 +180,8 @@ impl Keyspace {
         let gathering = plan.gather(&self.shared, node, &waits, until, ask);
 
         // The storage is never behind the index, so the peers need not wait for the local read.
-        let (mut held, gathered) = try_join(local, gathering.map(Ok)).await?;
+        let ((), gathered) = try_join(local.as_mut(), gathering.map(Ok)).await?;
+        let mut held = local.take_output().expect("it is done");
 
         if gathered.lacking > 0 {
             // An answer also fails if the local storage cannot take its documents. The peer is not

@@ -2,8 +2,10 @@
 //! nor a thread (PROTOCOL.md §6.1.8).
 //!
 //! A write renews the keys that are cached, and adds no others, so that an import does not evict
-//! the keys which users read. An entry's *slot* is a hash of its keyspace and key, and each slot has
-//! at most one entry.
+//! the keys which users read. The index answers for absent and deleted keys, so reads of those add
+//! no entry.
+//!
+//! An entry's *slot* is a hash of its keyspace and key, and each slot has at most one entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,14 +46,12 @@ impl ReadCache {
         (document.version == version).then_some(document)
     }
 
-    /// Replaces the cached documents of which `written` has newer versions.
-    pub(super) fn renew(&mut self, keyspace: &str, written: &[(Key, Document)]) {
-        for (key, document) in written {
-            if let Some(cached) = self.find(keyspace, key)
-                && cached.document.version < document.version
-            {
-                self.insert(&cached.keyspace.clone(), key, document);
-            }
+    /// Replaces the document of `key` by `written`, if an older one is cached.
+    pub(super) fn renew(&mut self, keyspace: &str, key: &Key, written: &Document) {
+        if let Some(cached) = self.find(keyspace, key)
+            && cached.document.version < written.version
+        {
+            self.insert(&cached.keyspace.clone(), key, written);
         }
     }
 

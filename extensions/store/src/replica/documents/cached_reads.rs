@@ -1,9 +1,12 @@
 //! The reads of users, which ask the storage only for the keys that memory cannot answer
-//! (PROTOCOL.md §6.1.8).
+//! (PROTOCOL.md §6.1.8). The index knows the absent and the deleted keys, and the cache has some
+//! values.
 //!
-//! The index knows the absent and the deleted keys, and the cache has some values. A read of several
-//! keys must still show all of a batch or none of it. So its result is the index at one moment, or
-//! else comes from one call of the storage.
+//! Suppose that a read takes `a` from the cache, and a batch with `a` and `b` is stored before the
+//! storage has read `b`. The user would see half of that batch.
+//!
+//! The invariant is that a result shows the replica at one moment. So if the storage returns another
+//! version than the index had, the read asks it again for all keys.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,8 +44,7 @@ impl Documents {
         keys: &[Key],
         timeout: Duration,
     ) -> Result<Vec<Option<Document>>, StorageError> {
-        // A storage that never waits is as fast as the cache.
-        if !self.has_cache || !self.disk.has_waited() {
+        if !self.uses_cache() {
             return self.get_boxed(keyspace, keys.to_vec(), timeout).await;
         }
 
@@ -51,6 +53,23 @@ impl Documents {
             Some(found) => self.complete(keyspace, keys, found, timeout).await,
             None => self.get_boxed(keyspace, keys.to_vec(), timeout).await,
         }
+    }
+
+    /// Brings the cached ones among the `written` documents up to date.
+    pub(super) fn renew_cached(&self, keyspace: &str, written: &[(Key, Document)]) {
+        if !self.uses_cache() {
+            return;
+        }
+
+        // Reads may come in between, so that they do not wait for a large batch to be copied.
+        for (key, document) in written {
+            lock(&self.cache).renew(keyspace, key, document);
+        }
+    }
+
+    /// Returns whether reads use the cache. A storage that never waits is as fast as it.
+    fn uses_cache(&self) -> bool {
+        self.has_cache && self.disk.has_waited()
     }
 
     /// Returns the version of each of `keys` in the index, unless the index is doubtful.

@@ -33,8 +33,8 @@
 //! 3. `watchers`
 //! 4. the pending keys of one watcher
 //!
-//! No other lock is taken while `cache`, `arriving` or `merging` is held. The disk is never called
-//! under the locks 2 to 4.
+//! No other lock is taken while `cache`, `arriving` or `merging` is held, but a read takes `cache`
+//! under lock 2. The disk is never called under the locks 2 to 4.
 
 mod arriving;
 pub(crate) mod batch;

@@ -215,7 +215,7 @@ impl Storing<'_> {
             return Err(error);
         }
 
-        lock(&self.documents.cache).renew(self.keyspace, documents);
+        self.documents.renew_cached(self.keyspace, documents);
         self.documents.change_keyspace(self.keyspace, |state, watching| {
             for (key, document) in documents {
                 let entry = document.entry(key.clone());

@@ -1,8 +1,15 @@
 //! A *pull*: the exchange of `Store::catch_up`, for which a user waits (PROTOCOL.md §6.11.1).
 //!
-//! Under load, each busy keyspace differs from the peer's by the writes that are on their way. One
-//! keyspace after the other would cost several round trips each, so a pull compares them together.
-//! It only fetches. So it is no evidence for roster changes or purges, and is never resumed.
+//! Suppose that B writes to 40 keyspaces, and A is 80 ms away. Each keyspace then differs by the
+//! few writes that are on their way, and costs several round trips. One after the other, they would
+//! take seconds. So a pull compares them together, and fetches their small differences together.
+//!
+//! But A may also lack gigabytes, and 40 full replies at once would overload the link and both
+//! disks. So the invariant is that only one large fetch runs at a time, as in any exchange. Only B
+//! knows the sizes. It therefore declines a request for a few documents if they are too large.
+//!
+//! A pull sends no documents. So it is no evidence for roster changes or purges, and is never
+//! resumed.
 
 use chinwag::{Code, NodeId, Status};
 use futures_util::StreamExt as _;
@@ -13,8 +20,7 @@ use crate::roster::RosterId;
 use crate::roster::summary::Phase;
 use crate::sync::shared::Shared;
 
-/// The most keyspaces that a pull compares at once. They share the size of one reply, but each
-/// reply has at least one value, so this also bounds the memory for large values.
+/// The most keyspaces that a pull compares at once. Their replies together are smaller than a batch.
 const KEYSPACES_AT_ONCE_MAX: usize = 64;
 
 impl<'a> Exchange<'a> {
@@ -37,7 +43,8 @@ impl<'a> Exchange<'a> {
             return Err(voters_changed());
         }
 
-        let exchange = Self::new(shared, &opening, true, Surplus::Kept)?;
+        let mut exchange = Self::new(shared, &opening, true, Surplus::Kept)?;
+        exchange.transfer.share_among(opening.roots.len().min(KEYSPACES_AT_ONCE_MAX));
         exchange.keyspaces_together(&opening).await?;
         if is_ready_under_roster() { Ok(()) } else { Err(voters_changed()) }
     }
@@ -50,7 +57,6 @@ impl<'a> Exchange<'a> {
             for (name, theirs) in waiting.by_ref().take(KEYSPACES_AT_ONCE_MAX - running.len()) {
                 running.push(self.whole_keyspace(name, *theirs));
             }
-            self.transfer.share_among(running.len());
 
             let Some(compared) = running.next().await else { return Ok(()) };
             compared?;

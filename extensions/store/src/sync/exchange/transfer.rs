@@ -22,22 +22,26 @@ use chinwag::messages::{Message, Received};
 use chinwag::protocol::time::Instant;
 use chinwag::server::Handler;
 use chinwag::{Client, Code, NodeId, Status};
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::model::document::Document;
 use crate::model::key::Key;
-use crate::model::limits::{EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX};
+use crate::model::limits::{EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX, FEW_MAX};
 use crate::model::range::{Range, hash_of};
 use crate::replica::disk::queue::Background;
 use crate::replica::wire::{
-    self, ArchivedFetched, ArchivedReplicateReply, Fetch, Fetched, Freshness, Invalid, Replicate,
-    ReplicateReply,
+    self, ArchivedFetched, ArchivedReplicateReply, Fetch, FetchFew, Freshness, Invalid, PurgeToken,
+    Replicate, ReplicateReply,
 };
 use crate::replica::writing::Sender;
 use crate::replica::{Failure, Replica};
 use crate::roster::summary::ReplicaSummary;
-use crate::sync::fetch_limit::FetchLimit;
 use crate::sync::peers::{self, NOT_A_REPLICA};
 use crate::sync::service::StoreService;
+
+/// The most replies to `FetchFew` that are stored at once. They share a commit if the storage groups
+/// its writes. Otherwise a user's write waits for all of them.
+const SMALL_STORES_MAX: usize = 8;
 
 /// The error message for an exchange that has reached its deadline.
 pub(super) const TOO_LONG: &str = "the exchange took too long, and goes on with the next one";
@@ -68,10 +72,12 @@ pub(super) struct ExchangeClient<'a> {
     deadline: Instant,
     /// The number of requests since a transfer last gave either side a newer document.
     idle: AtomicUsize,
-    /// The limit of `idle`.
-    idle_max: AtomicUsize,
-    /// The number of keyspaces that are being compared at once, and share the limits of one.
-    keyspaces: AtomicUsize,
+    /// The number of keyspaces that may use this client at once.
+    keyspaces: usize,
+    /// The lock that a keyspace holds while it sends `Fetch` and stores the replies.
+    fetching: Mutex<()>,
+    /// One permit for each of the `SMALL_STORES_MAX`.
+    small_stores: Semaphore,
     /// The sizing of the batches for the local storage, and of those for the peer's.
     fetches: Background<'a>,
     pushes: Background<'a>,
@@ -96,50 +102,61 @@ impl<'a> ExchangeClient<'a> {
             summary,
             deadline,
             idle: 0.into(),
-            idle_max: EXCHANGE_IDLE_MAX.into(),
-            keyspaces: 1.into(),
+            keyspaces: 1,
+            fetching: Mutex::new(()),
+            small_stores: Semaphore::new(SMALL_STORES_MAX),
             fetches,
             pushes,
         })
     }
 
-    /// Divides the bytes of a fetch and the documents of a stored batch among `keyspaces`, which
-    /// are compared at once. Each of them may send as many idle requests as one alone.
-    pub(super) fn share_among(&self, keyspaces: usize) {
-        self.keyspaces.store(keyspaces.max(1), Relaxed);
-        self.idle_max.fetch_max(keyspaces * EXCHANGE_IDLE_MAX, Relaxed);
+    /// Lets so many `keyspaces` use this client at once. Each of them may send as many idle
+    /// requests as one alone.
+    pub(super) fn share_among(&mut self, keyspaces: usize) {
+        self.keyspaces = keyspaces;
     }
 
     /// Fetches and stores the peer's documents in `ranges` of the keyspace `name`.
-    pub(super) async fn fetch(&self, name: &str, mut ranges: &[Range]) -> Result<(), Status> {
+    pub(super) async fn fetch(&self, name: &str, ranges: &[Range]) -> Result<(), Status> {
+        if self.keyspaces == 1 {
+            return self.fetch_in_batches(name, ranges).await;
+        }
+        if ranges.len() <= FEW_MAX && self.fetch_few(name, ranges).await? {
+            return Ok(());
+        }
+
+        let _alone = self.fetching.lock().await;
+        self.fetch_in_batches(name, ranges).await
+    }
+
+    /// Fetches and stores the documents in `ranges` if they are few and small. Returns whether it
+    /// has done so.
+    async fn fetch_few(&self, name: &str, ranges: &[Range]) -> Result<bool, Status> {
+        let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
+        let token = self.replica.documents.token()?;
+        let reply = match self.ask(&FetchFew { keyspace: name.to_owned(), ranges: asked }).await {
+            // Release 0.2.0 lacks the method.
+            Err(status) if status.code == Code::UnknownMethod => return Ok(false),
+            reply => reply?,
+        };
+        let Some(fetched) = reply.as_ref() else { return Ok(false) };
+
+        let _permit = self.small_stores.acquire().await;
+        self.store_reply(name, fetched, token).await?;
+        Ok(true)
+    }
+
+    async fn fetch_in_batches(&self, name: &str, mut ranges: &[Range]) -> Result<(), Status> {
         let mut after: Option<Key> = None;
         while !ranges.is_empty() {
             let asked = ranges.iter().map(|range| (range.depth, range.start)).collect();
             let from = after.as_ref().map(|key| key.as_bytes().to_vec());
             let token = self.replica.documents.token()?;
             let fetch = Fetch { keyspace: name.to_owned(), ranges: asked, after: from };
-            let reply = self.ask_for_share(&fetch).await?;
+            let reply = self.ask(&fetch).await?;
 
-            let bounds = self.replica.bounds()?;
-            let mut documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
-            let freshness = self.replica.checked(reply.freshness.check_answer(token))?;
             let more = self.replica.checked(rest_of(&reply, ranges, after.as_ref()))?;
-
-            // The reply is stored in batches of the size that the local storage allows now.
-            loop {
-                let keyspaces = self.keyspaces.load(Relaxed);
-                let count = documents.len().min(self.fetches.batch_max().div_ceil(keyspaces));
-                let taken = self.take(name, freshness, documents.drain(..count).collect());
-                match self.fetches.timed(count, taken).await? {
-                    ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
-                    // The reply is stale, or has documents that could revive a purged key. The
-                    // replica has not stored all of it, so the exchange must not count.
-                    _ => return Err(not_allowed("to take in what it gave")),
-                }
-                if documents.is_empty() {
-                    break;
-                }
-            }
+            self.store_reply(name, &reply, token).await?;
 
             let Some((at, next)) = more else { return Ok(()) };
             ranges = &ranges[at..];
@@ -148,17 +165,31 @@ impl<'a> ExchangeClient<'a> {
         Ok(())
     }
 
-    /// Sends `fetch` like [`Self::ask`], and limits the reply to the share of one keyspace.
-    async fn ask_for_share(&self, fetch: &Fetch) -> Result<Received<Fetched>, Status> {
-        let keyspaces = self.keyspaces.load(Relaxed);
-        if keyspaces == 1 {
-            return self.ask(fetch).await;
-        }
+    /// Stores the documents of `reply`, in batches of the size that the local storage allows now.
+    /// `token` was taken before the request.
+    async fn store_reply(
+        &self,
+        name: &str,
+        reply: &ArchivedFetched,
+        token: PurgeToken,
+    ) -> Result<(), Status> {
+        let bounds = self.replica.bounds()?;
+        let mut documents = self.replica.checked(wire::documents(&reply.documents, &bounds))?;
+        let freshness = self.replica.checked(reply.freshness.check_answer(token))?;
 
-        self.may_ask()?;
-        let len_max = FetchLimit::share_of(keyspaces).to_header();
-        let request = self.client.request::<Fetch>(fetch).header(FetchLimit::HEADER, &len_max);
-        self.body_of(request.map_err(peers::unsent)?.send().await?)
+        loop {
+            let count = documents.len().min(self.fetches.batch_max());
+            let taken = self.take(name, freshness, documents.drain(..count).collect());
+            match self.fetches.timed(count, taken).await? {
+                ReplicateReply::Kept { .. } => self.replica.counters().fetched += count as u64,
+                // The reply is stale, or has documents that could revive a purged key. The replica
+                // has not stored all of it, so the exchange must not count.
+                _ => return Err(not_allowed("to take in what it gave")),
+            }
+            if documents.is_empty() {
+                return Ok(());
+            }
+        }
     }
 
     /// Stores documents from a reply of the peer. Resets the count of idle requests if any document
@@ -251,7 +282,7 @@ impl<'a> ExchangeClient<'a> {
         if self.replica.node()?.now().mono >= self.deadline {
             return Err(Status::new(Code::AppError, TOO_LONG));
         }
-        if self.idle.fetch_add(1, Relaxed) >= self.idle_max.load(Relaxed) {
+        if self.idle.fetch_add(1, Relaxed) >= self.keyspaces * EXCHANGE_IDLE_MAX {
             return Err(Status::new(Code::AppError, IDLE));
         }
         Ok(())

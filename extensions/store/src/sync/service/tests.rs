@@ -169,7 +169,11 @@ fn what_is_not_allowed_is_refused_whole() {
         for (keyspace, after) in [(String::new(), None), ("k".into(), Some(long_key))] {
             assert!(stranger.call(&Scan { keyspace, after, held: 0 }).await.is_err());
         }
-        count += 11;
+        for (keyspace, ranges) in [("", 1), ("k", crate::model::limits::FEW_MAX + 1)] {
+            let fetch = FetchFew { keyspace: keyspace.into(), ranges: vec![(0, 0); ranges] };
+            assert!(stranger.call(&fetch).await.is_err());
+        }
+        count += 13;
         nothing_has_changed(&keyspace, &store, count).await;
     });
 }
