@@ -16,7 +16,7 @@ use chinwag_benches::args::Common;
 use chinwag_benches::machines::rpc::{NOW, Pair, body, receive, request};
 use chinwag_benches::machines::stack::Stacks;
 use chinwag_benches::membership::{Make, UPDATES};
-use chinwag_benches::rpc::{Choosing, Kind, remote_calls};
+use chinwag_benches::rpc::{Choosing, Kind, TAUGHT, remote_calls, taught_calls};
 use chinwag_benches::table::{Better, Role, Table};
 use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::clock::Hlc;
@@ -130,8 +130,8 @@ const CORE: &str = "Counted by callgrind. A frame is counted without its socket,
     in ten data centres, a stamp with the time given.";
 
 const REMOTE: &str = "An echo of 32 bytes over loopback TCP: both sides and tokio on one thread, \
-    without the kernel. The rows are those of the tables of calls above. The nodes' clock is \
-    stepped, so that short handlers count as short under callgrind.";
+    without the kernel. The rows are those of the tables of calls above, so the taught call has \
+    100 bytes. The nodes' clock is stepped, so that short handlers count as short under callgrind.";
 
 const BALANCED: &str = "The same echo with the selector `Nearest`. The 30 members are in three \
     data centres. Calls that are spread over more connections share fewer writes.";
@@ -219,6 +219,7 @@ fn cases() -> Vec<Case> {
     cases.push(alone("select three", 1, |count| select(Consistency::Three, count)));
     cases.extend(remote());
     cases.extend(balanced());
+    cases.extend(taught());
     cases
 }
 
@@ -246,6 +247,17 @@ fn balanced() -> impl Iterator<Item = Case> {
             by: callers.into(),
             run: Box::new(move |count| choosing.run(callers.into(), count)),
         })
+    })
+}
+
+fn taught() -> [Case; CALLERS.len()] {
+    CALLERS.map(|(group, callers)| Case {
+        group: group.into(),
+        name: TAUGHT.into(),
+        role: Role::Chinwag,
+        topic: Topic::RemoteCall,
+        by: callers.into(),
+        run: Box::new(move |count| taught_calls(callers.into(), count)),
     })
 }
 

@@ -20,7 +20,7 @@ struct Args {
     #[arg(long)]
     time: Option<u64>,
     /// Only some contenders, sizes (32,1k,64k,1m; balanced also 4k,8k,16k; orders 1k,16k,256k)
-    /// and parts (latency,one,four,behind,allocations,memory,mesh,balanced,orders)
+    /// and parts (latency,one,four,behind,allocations,memory,mesh,balanced,taught,orders)
     #[arg(long, value_parser = Only::parse, default_value = "")]
     only: Only,
     /// Without the floor, unless it is named

@@ -7,6 +7,7 @@
 //!   measure          latency, throughput, CPU of one contender for a while
 //!   mesh             eight nodes that all call each other
 //!   balanced         a generated client that spreads calls over four servers
+//!   taught           the call that the guides teach, beside the best case
 //!   orders           structured messages that are read in place, kept or relayed
 //!   choosing         the ways to choose a member, for callgrind
 //!   counted          a fixed number of calls, for callgrind
@@ -31,6 +32,7 @@ mod peers;
 mod pingpong;
 mod plan;
 mod tables;
+mod taught;
 
 pub use choosing::Choosing;
 pub use contender::{Contender, Kind};
@@ -39,6 +41,7 @@ pub use measure::{Throughput, peak_memory};
 pub use mesh::Mesh;
 pub use node::local_calls;
 pub use plan::{Only, Plan};
+pub use taught::{TAUGHT, taught_calls};
 
 /// The payload sizes in bytes. The second still fits a small frame.
 pub const SIZES: [usize; 4] = [32, 1_024, 64 * 1_024, 1_024 * 1_024];

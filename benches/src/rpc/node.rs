@@ -119,7 +119,7 @@ impl Service for Echo {
     }
 }
 
-const NAME: &str = "a-short-name";
+pub(super) const NAME: &str = "a-short-name";
 
 /// A message with a `Bytes` body, like the one that the other frameworks send.
 #[derive(rkyv::Archive, rkyv::Serialize)]

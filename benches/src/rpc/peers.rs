@@ -11,7 +11,7 @@ mod tonic;
 mod tonic_orders;
 
 pub(super) use datacake::Datacake;
-pub(super) use tarpc::{Tarpc, TarpcShops};
+pub(super) use tarpc::{Tarpc, TarpcShops, TarpcTaught};
 pub(super) use tarpc_orders::TarpcOrders;
 pub(super) use tonic::{Tonic, TonicAllToAll, TonicShops};
 pub(super) use tonic_orders::TonicOrders;

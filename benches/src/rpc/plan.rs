@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::balanced::{self, Balancing};
 use super::orders::{self, Framework, Shape};
 use super::tables::{Metric, Report};
+use super::taught::{self, Style};
 use super::{Contender, Kind, Mesh, SIZES};
 use crate::table::Table;
 
@@ -25,11 +26,12 @@ enum Part {
     Memory,
     Mesh,
     Balanced,
+    Taught,
     Orders,
 }
 
 impl Part {
-    const EVERY: [(&str, Self); 9] = [
+    const EVERY: [(&str, Self); 10] = [
         ("latency", Self::Latency),
         ("one", Self::One),
         ("four", Self::Four),
@@ -38,6 +40,7 @@ impl Part {
         ("memory", Self::Memory),
         ("mesh", Self::Mesh),
         ("balanced", Self::Balanced),
+        ("taught", Self::Taught),
         ("orders", Self::Orders),
     ];
 
@@ -153,6 +156,9 @@ impl Plan {
         if self.only.has(Part::Balanced) {
             self.balanced(&mut report);
         }
+        if self.only.has(Part::Taught) {
+            self.taught(&mut report);
+        }
         if self.only.has(Part::Orders) {
             self.orders(&mut report);
         }
@@ -189,6 +195,22 @@ impl Plan {
                 for (row, running) in &contenders {
                     report.add_balanced(row, size, running.throughput(size, 1, 2 * self.time));
                 }
+            }
+            contenders.rotate_left(1);
+        }
+    }
+
+    fn taught(&self, report: &mut Report) {
+        self.say("taught calls");
+        let mut contenders = Vec::from_iter(Style::EVERY.iter().map(|row| (row, (row.start)())));
+        // The first calls open the connections.
+        contenders.iter().for_each(|(_, running)| running.calls(taught::SIZE, 100));
+
+        for _ in 0..self.rounds {
+            for (row, running) in &contenders {
+                let throughput = running.throughput(taught::SIZE, 1, 2 * self.time);
+                let (lone_latency, _) = percentiles(running.sequential(taught::SIZE, self.time));
+                report.add_taught(row, throughput, lone_latency);
             }
             contenders.rotate_left(1);
         }

@@ -2,6 +2,7 @@
 
 use super::balanced::Balancing;
 use super::orders::{Framework, Shape};
+use super::taught::{self, Style};
 use super::{Kind, Mesh, Throughput, mesh};
 use crate::table::{Better, Table};
 
@@ -26,6 +27,9 @@ pub(super) enum Metric {
     MeshMemory,
     BalancedCalls,
     BalancedCpu,
+    TaughtCalls,
+    TaughtCpu,
+    TaughtP50,
     OrderRead,
     OrderKept,
     OrderRelay,
@@ -54,6 +58,9 @@ const TABLES: [(&str, &str, &str, &str); Metric::OrderRelay as usize + 1] = [
     ("mesh-memory", "A mesh, peak memory", "MB", MESH),
     ("rpc-balanced", "Balanced calls", RATE, BALANCED),
     ("rpc-balanced-cpu", "CPU of a balanced call", "us, both sides", BALANCED),
+    ("rpc-taught", "Calls as the guides teach them", RATE, TAUGHT),
+    ("rpc-taught-cpu", "CPU of a call as the guides teach it", "us, both sides", TAUGHT),
+    ("rpc-taught-p50", "Such a call alone, median", "us", TAUGHT),
     ("rpc-order-read", "CPU of an order that the server reads", "us, all nodes", ORDERS),
     ("rpc-order-kept", "CPU of a reply with a kept order", "us, all nodes", ORDERS),
     ("rpc-order-relay", "CPU of a relayed reply", "us, all nodes", ORDERS),
@@ -98,6 +105,11 @@ const BALANCED: &str = "64 callers share a client that spreads their calls over 
     tonic has `Channel::balance_list`, and tarpc has four clients in turn. All encrypt with rustls \
     and ring.";
 
+const TAUGHT: &str = "64 callers share a client, except for the call alone. The bare call has one \
+    connection without encryption, and a handler that never waits. The taught call has a generated \
+    client around `balanced()`, four servers, TLS 1.3, a condition in `needs`, and a handler that \
+    yields once. tarpc takes turns over four TLS connections, and its handler yields once too.";
+
 const ORDERS: &str = "64 callers on one connection make a fixed number of calls. An order has \
     items of 128 bytes, each with two strings and a vector of floats. Its last receiver visits \
     each item. chinwag keeps and sends a `View`. With a borrowed value, it encodes the order for \
@@ -113,6 +125,7 @@ impl Report {
             let better = if unit == RATE { Better::Higher } else { Better::Lower };
             let base = match about {
                 MESH | BALANCED | ORDERS => Kind::Typed.label(),
+                TAUGHT => taught::BARE,
                 _ => Kind::Floor.label(),
             };
             Table::new(id, title, unit, better).about(about).base(base)
@@ -129,6 +142,17 @@ impl Report {
         let Throughput { calls, cpu } = throughput;
         for (metric, value) in [(Metric::BalancedCalls, calls), (Metric::BalancedCpu, cpu)] {
             self.0[metric as usize].cell(row.role, row.label, &column(size)).push(value);
+        }
+    }
+
+    /// Adds one round of taught calls, with the latency of a lone call in microseconds.
+    pub(super) fn add_taught(&mut self, row: &Style, throughput: Throughput, lone_latency: f64) {
+        for (metric, value) in [
+            (Metric::TaughtCalls, throughput.calls),
+            (Metric::TaughtCpu, throughput.cpu),
+            (Metric::TaughtP50, lone_latency),
+        ] {
+            self.0[metric as usize].cell(row.role, row.label, &column(taught::SIZE)).push(value);
         }
     }
 

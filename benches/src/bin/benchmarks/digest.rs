@@ -7,16 +7,19 @@
 //! | `<!-- table wins -->` | every case in which a peer's median is better |
 //! | `<!-- table ratios -->` | chosen ratios of calls, with the range of their rounds |
 
+use chinwag_benches::rpc::TAUGHT;
 use chinwag_benches::table::{Better, Role, Table, median};
 
 /// A table's id, one of its columns, chinwag's row, and the figure's name in the summary.
-const SUMMARY: [(&str, &str, &str, &str); 10] = [
+const SUMMARY: [(&str, &str, &str, &str); 12] = [
     ("membership-new", "1,000 members", "chinwag", "handling an update, 1,000 members (ns)"),
     ("join-time", "1,000 nodes", "chinwag", "simulated: 1,000 nodes join (s)"),
     ("vanished-all", "1,000 nodes, p50", "chinwag", "simulated: 1,000 know of a lost host (s)"),
     ("killed-all", "256 nodes, p50", "chinwag", "simulated: 256 know of a killed process (s)"),
     ("rpc-p50", "32 B", "chinwag", "latency of a 32 B call (µs)"),
     ("rpc-one", "32 B", "chinwag", "32 B calls per second, one connection"),
+    ("rpc-taught", "100 B", TAUGHT, "100 B calls per second: balanced, encrypted, handler waits"),
+    ("rpc-taught-cpu", "100 B", TAUGHT, "their CPU time, both sides (µs)"),
     ("mesh-calls", "8 nodes", "chinwag", "calls per second, eight encrypted nodes"),
     ("mesh-p99", "8 nodes", "chinwag", "their p99 (µs)"),
     ("mesh-memory", "8 nodes", "chinwag", "their memory (MB)"),

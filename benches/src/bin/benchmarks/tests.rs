@@ -53,6 +53,15 @@ fn the_summary_has_the_best_peer() {
 }
 
 #[test]
+fn the_summary_compares_the_taught_call_and_not_the_bare_one() {
+    let mut table = Table::new("rpc-taught", "Calls", "calls a second", Better::Higher);
+    table.add(Role::Chinwag, "chinwag, bare", "100 B", vec![900.0]);
+    table.add(Role::Main, "chinwag, as taught", "100 B", vec![400.0]);
+    table.add(Role::Peer, "other, as taught", "100 B", vec![150.0]);
+    assert!(generated("summary", table).contains("handler waits | 400 | 150 | other, as taught |"));
+}
+
+#[test]
 fn the_summary_compares_stores_in_memory_and_shows_what_is_missing() {
     let mut table = Table::new("store-single", "Puts", "a second", Better::Higher);
     table.add(Role::Main, "chinwag, in memory", "puts, 64 tasks", vec![900.0]);

@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::super::balanced::Order;
 use super::super::contender::{Caller, Setup};
-use super::super::floor::Wire;
+use super::super::floor::{Tls, Wire};
 use super::{ID, NAME};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -92,6 +92,60 @@ impl Caller for TarpcCaller {
     }
 }
 
+/// The [`Server`] with a handler that yields once.
+#[derive(Clone)]
+struct WaitingServer;
+
+impl Echo for WaitingServer {
+    async fn echo(self, _: context::Context, msg: Msg) -> Msg {
+        futures_lite::future::yield_now().await;
+        msg
+    }
+}
+
+/// Waiting servers behind TLS, whose clients take turns.
+pub(crate) struct TarpcTaught(Arc<[EchoClient]>);
+
+impl Setup for TarpcTaught {
+    type Caller = CallerInTurn;
+
+    async fn start(runtime: Arc<dyn Runtime>, connections: usize) -> Self {
+        let wire = Tls::new(&*runtime);
+        let mut clients = Vec::new();
+        for _ in 0..connections {
+            let [near, far] = connect(&wire).await;
+            let channel = BaseChannel::with_defaults(Transport::from((far, Bincode::default())));
+            tokio::spawn(channel.execute(WaitingServer.serve()).for_each(|handler| {
+                tokio::spawn(handler);
+            }));
+            let transport = Transport::from((near, Bincode::default()));
+            clients.push(EchoClient::new(client::Config::default(), transport).spawn());
+        }
+        Self(clients.into())
+    }
+
+    fn caller(&self, _: usize, size: usize) -> CallerInTurn {
+        let message = Msg { id: ID, name: NAME.into(), body: vec![7; size].into() };
+        CallerInTurn { clients: self.0.clone(), calls: Arc::default(), message }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct CallerInTurn {
+    clients: Arc<[EchoClient]>,
+    /// The number of calls that all callers have made.
+    calls: Arc<AtomicUsize>,
+    message: Msg,
+}
+
+impl Caller for CallerInTurn {
+    async fn call(&mut self) {
+        let client = &self.clients[self.calls.fetch_add(1, Relaxed) % self.clients.len()];
+        let answer = client.echo(context::current(), self.message.clone()).await.expect("echoed");
+        assert!(answer.id == ID && answer.body.len() == self.message.body.len());
+    }
+}
+
 #[tarpc::service]
 trait Shop {
     async fn order(order: Order) -> Order;
@@ -115,16 +169,9 @@ impl<W: Wire> Setup for TarpcShops<W> {
 
     async fn start(runtime: Arc<dyn Runtime>, connections: usize) -> Self {
         let wire = W::new(&*runtime);
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let mut clients = Vec::new();
         for _ in 0..connections {
-            let dialled = TcpStream::connect(listener.local_addr().expect("bound"));
-            let (dialled, (accepted, _)) =
-                tokio::try_join!(dialled, listener.accept()).expect("it listens");
-            for stream in [&dialled, &accepted] {
-                stream.set_nodelay(true).expect("a socket");
-            }
-            let [near, far] = wire.open(dialled, accepted).await;
+            let [near, far] = connect(&wire).await;
             let channel = BaseChannel::with_defaults(Transport::from((far, Bincode::default())));
             tokio::spawn(channel.execute(ShopServer.serve()).for_each(|handler| {
                 tokio::spawn(handler);
@@ -153,4 +200,17 @@ impl Caller for Customer {
         let reply = shop.order(context::current(), self.order.clone()).await.expect("echoed");
         assert_eq!(reply.items.len(), self.order.items.len());
     }
+}
+
+/// Opens a loopback connection behind `wire`, and returns both ends, the dialler's first.
+async fn connect<W: Wire>(wire: &W) -> [W::Stream; 2] {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
+    let dialled = TcpStream::connect(listener.local_addr().expect("bound"));
+    let (dialled, (accepted, _)) =
+        tokio::try_join!(dialled, listener.accept()).expect("it listens");
+
+    for stream in [&dialled, &accepted] {
+        stream.set_nodelay(true).expect("a socket");
+    }
+    wire.open(dialled, accepted).await
 }
