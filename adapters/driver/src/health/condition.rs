@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use chinwag_core::rpc::Status;
 use chinwag_core::time::Instant;
@@ -106,7 +107,7 @@ impl Condition {
     /// Removes the condition, because the node no longer has the part.
     pub fn remove(&self) {
         let is_own = |entry: &Entry| entry.number == self.number;
-        lock(&self.all.table).entries.retain(|_, entry| !is_own(entry));
+        self.all.lock_to_change().entries.retain(|_, entry| !is_own(entry));
         self.all.waiters.wake_all();
     }
 
@@ -119,7 +120,7 @@ impl Condition {
 
     fn set(&self, state: ConditionState, reason: String) {
         let has_changed = {
-            let mut table = lock(&self.all.table);
+            let mut table = self.all.lock_to_change();
             let now = table.runtime.now().mono;
             let own = table.entries.get_mut(&self.name).filter(|entry| entry.number == self.number);
             let Some(Entry { status, outage, .. }) = own else { return };
@@ -184,9 +185,16 @@ impl fmt::Debug for Condition {
 /// The conditions of one node.
 pub(crate) struct Conditions {
     table: Mutex<Table>,
+    /// A number that rises, under the lock, whenever a condition is added, set or removed.
+    version: AtomicU64,
     /// The futures that wait for a change of any state.
     pub(crate) waiters: WaitList,
 }
+
+/// The version of the [`Conditions`] in which one list of them was found to admit all work.
+/// While that version lasts, a check needs neither the lock nor the clock.
+#[derive(Default)]
+pub(crate) struct Clearance(AtomicU64);
 
 struct Table {
     /// The clock. It is read under the lock, so that changes are recorded in the order of time.
@@ -216,6 +224,13 @@ impl Table {
             None => !self.is_ended_set_up(name),
             Some(entry) => entry.outage.refuses_calls(now),
         }
+    }
+
+    /// Returns whether the condition `name` admits all work until it changes. One that is unmet
+    /// does not, because its grace period runs out.
+    fn is_clear(&self, now: Instant, name: &str) -> bool {
+        let is_met = self.entries.get(name).is_none_or(|entry| entry.status.is_ready());
+        is_met && !self.refuses(now, name)
     }
 
     /// Returns whether the condition `name` admits one-way messages although it refuses calls. One
@@ -271,7 +286,16 @@ impl Conditions {
             task_failure: None,
             is_run_leaving: false,
         };
-        Self { table: Mutex::new(table), waiters: WaitList::default() }
+        // A new `Clearance` has version 0, and must not match.
+        let version = AtomicU64::new(1);
+        Self { table: Mutex::new(table), version, waiters: WaitList::default() }
+    }
+
+    /// Locks the table, and voids every [`Clearance`].
+    fn lock_to_change(&self) -> MutexGuard<'_, Table> {
+        let table = lock(&self.table);
+        self.version.fetch_add(1, SeqCst);
+        table
     }
 
     /// Adds a condition in the state `Waiting`. It replaces any earlier condition of this name.
@@ -280,7 +304,7 @@ impl Conditions {
         let state = ConditionState::Waiting;
         let reason = "it is starting".to_owned();
 
-        let mut table = lock(&self.table);
+        let mut table = self.lock_to_change();
         table.added += 1;
         let number = table.added;
         let status = ConditionStatus { name, state, reason };
@@ -369,6 +393,24 @@ impl Conditions {
     /// missing, has never been met, or has been unmet for too long in its current outage.
     pub(crate) fn check(&self, names: &[&str]) -> Result<(), Status> {
         lock(&self.table).check(names.iter().copied())
+    }
+
+    /// Returns whether the conditions `names` admit all work until one of them changes. If not,
+    /// [`check`](Self::check) must decide. Always pass the same `clearance` with the same `names`.
+    #[inline]
+    pub(crate) fn are_clear(&self, names: &[&str], clearance: &Clearance) -> bool {
+        clearance.0.load(SeqCst) == self.version.load(SeqCst) || self.renew(names, clearance)
+    }
+
+    #[cold]
+    fn renew(&self, names: &[&str], clearance: &Clearance) -> bool {
+        let table = lock(&self.table);
+        let now = table.runtime.now().mono;
+        let are_clear = names.iter().all(|name| table.is_clear(now, name));
+        if are_clear {
+            clearance.0.store(self.version.load(SeqCst), SeqCst);
+        }
+        are_clear
     }
 
     /// Checks a one-way message like a call, but ignores the conditions with [`Grace::OneWay`].

@@ -10,7 +10,7 @@ use chinwag_core::rpc::{Code, Fingerprint, MethodName, Status};
 
 use crate::base::partial_outage;
 use crate::base::runtime::BoxFuture;
-use crate::health::condition::Conditions;
+use crate::health::condition::{Clearance, Conditions};
 use crate::health::refusal::{Cause, is_start_refusal};
 use crate::link::stream_halves::End;
 use crate::message::answer::Answer;
@@ -30,12 +30,22 @@ pub(super) struct Conditional {
     pub(super) needs: Needs,
     /// The different needs of all methods of the service.
     pub(super) service_needs: Arc<BTreeSet<Needs>>,
+    pub(super) clearance: Clearance,
 }
 
 /// The names of the conditions that a method needs.
 pub(super) type Needs = Vec<&'static str>;
 
 impl Conditional {
+    /// Fails with the refusal that `request` gets now for an unmet condition.
+    fn check(&self, conditions: &Conditions, request: &InboundRequest) -> Result<(), Status> {
+        if request.is_one_way {
+            conditions.check_one_way(&self.needs)
+        } else {
+            self.check_needs(conditions)
+        }
+    }
+
     /// Returns whether the node takes calls of any method of the service that can do without the
     /// `failed` part.
     fn serves_any_method(&self, conditions: &Conditions, failed: Option<&str>) -> bool {
@@ -58,12 +68,9 @@ impl RegisteredMethod for Conditional {
 
         // The future owns `self`, because a connection expects a handler to keep its method alive.
         Box::pin(async move {
-            let checked = if request.is_one_way {
-                shared.conditions.check_one_way(&self.needs)
-            } else {
-                self.check_needs(&shared.conditions)
-            };
-            if let Err(refusal) = checked {
+            if !shared.conditions.are_clear(&self.needs, &self.clearance)
+                && let Err(refusal) = self.check(&shared.conditions, &request)
+            {
                 return Answer::of_refusal(refusal);
             }
 

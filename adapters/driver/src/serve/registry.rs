@@ -15,7 +15,7 @@ use crate::base::limits::VALIDATED_IN_PLACE_MAX;
 use crate::base::proof::Proof;
 use crate::base::runtime::BoxFuture;
 use crate::base::sync::lock;
-use crate::health::condition::Conditions;
+use crate::health::condition::{Clearance, Conditions};
 use crate::life::resident::Resident;
 use crate::life::scope::Scope;
 use crate::link::stream_halves::End;
@@ -198,8 +198,9 @@ impl Registry {
             // This wrapper is the outer one, so a call is refused for an unmet condition before it
             // waits for the limit.
             if !needs.is_empty() {
-                method =
-                    Arc::new(Conditional { method, needs, service_needs: service_needs.clone() });
+                let service_needs = service_needs.clone();
+                let clearance = Clearance::default();
+                method = Arc::new(Conditional { method, needs, service_needs, clearance });
             }
             (enrolment.name, method)
         };
