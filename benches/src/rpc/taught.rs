@@ -100,7 +100,7 @@ struct Sender {
 
 impl Caller for Sender {
     async fn call(&mut self) {
-        let reply = self.depot.echo(&*self.parcel).await.expect("echoed");
+        let reply = self.depot.echo(&self.parcel).await.expect("echoed");
         assert!(reply.id == self.parcel.id && reply.body.len() == self.parcel.body.len());
     }
 }
