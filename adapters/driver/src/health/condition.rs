@@ -423,3 +423,30 @@ impl Conditions {
         lock(&self.table).entries.values().any(|entry| entry.status.state == ConditionState::Failed)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::runtime::fake::FakeRuntime;
+
+    #[test]
+    fn a_clearance_ends_when_its_condition_is_unmet_removed_or_replaced() {
+        let changes: [fn(&Condition); 3] = [
+            |disk| disk.set_waiting("it is slow"),
+            Condition::remove,
+            |disk| drop(disk.all.add("disk".into())),
+        ];
+        for (at, change) in changes.into_iter().enumerate() {
+            let conditions = Arc::new(Conditions::new(Arc::<FakeRuntime>::default()));
+            let clearance = Clearance::default();
+            assert!(!conditions.are_clear(&["disk"], &clearance), "it is missing");
+
+            let disk = conditions.add("disk".into());
+            disk.set_ready();
+            assert!(conditions.are_clear(&["disk"], &clearance));
+
+            change(&disk);
+            assert!(!conditions.are_clear(&["disk"], &clearance), "change {at}");
+        }
+    }
+}
