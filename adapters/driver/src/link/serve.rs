@@ -19,8 +19,9 @@ pub(crate) trait Serve: Send + Sync {
 /// The dispatcher that runs the handlers for the calls arriving on one connection.
 pub(crate) trait Inbound: Send {
     /// Handles the requests, one-way messages and cancellations in `events`, in order. It may
-    /// remove any event from the queue. No lock is held during the call.
-    fn handle(&mut self, now: Now, events: &mut VecDeque<Event>);
+    /// remove any event from the queue. No lock is held during the call. Returns the number of
+    /// calls whose handlers it has given to other tasks.
+    fn handle(&mut self, now: Now, events: &mut VecDeque<Event>) -> usize;
 
     /// Counts calls that the connection has refused as failures of their method.
     fn count_refused(&self, _calls: RefusedCalls) {}

@@ -51,7 +51,7 @@ pub(crate) struct Links {
     retired: Retired,
     /// The link to use for each peer: a copy of the table's routes that calls read without a lock.
     routes: ArcSwap<IdMap<Arc<Link>>>,
-    /// The number of large batches of answers received on all connections. A link uses it to learn
+    /// The number of batches of answers received on all connections. A link uses it to learn
     /// whether other links had answers since its own last batch.
     batches: AtomicU64,
 }

@@ -86,7 +86,7 @@ impl Answers {
 }
 
 impl Inbound for Answers {
-    fn handle(&mut self, now: Now, events: &mut VecDeque<Event>) {
+    fn handle(&mut self, now: Now, events: &mut VecDeque<Event>) -> usize {
         for event in events {
             match event {
                 Event::Request { id, body, shape, .. } => self.answer(now, *id, body, *shape),
@@ -99,6 +99,7 @@ impl Inbound for Answers {
                 _ => {}
             }
         }
+        0
     }
 
     fn finish(&mut self) {

@@ -57,7 +57,7 @@ struct InboundCalls {
     /// The calls and one-way messages received in this batch. Like `handlers_spawned`, it is added
     /// to the node's counter when the batch ends.
     calls_in: u64,
-    handlers_spawned: u64,
+    handlers_spawned: usize,
     arrivals: Arrivals,
 }
 
@@ -77,7 +77,7 @@ impl Serve for Shared {
 }
 
 impl Inbound for InboundCalls {
-    fn handle(&mut self, now: Now, events: &mut VecDeque<Event>) {
+    fn handle(&mut self, now: Now, events: &mut VecDeque<Event>) -> usize {
         self.begin_batch();
         while let Some(event) = events.pop_front() {
             match event {
@@ -125,7 +125,10 @@ impl Inbound for InboundCalls {
                 _ => {}
             }
         }
+
+        let spawned = self.handlers_spawned;
         self.end_batch(now);
+        spawned
     }
 
     fn count_refused(&self, RefusedCalls { method_id, code, count }: RefusedCalls) {
@@ -179,7 +182,8 @@ impl InboundCalls {
             self.shared.links.counters.calls_in.add(take(&mut self.calls_in));
         }
         if self.handlers_spawned > 0 {
-            self.shared.links.counters.handlers_spawned.add(take(&mut self.handlers_spawned));
+            let spawned = take(&mut self.handlers_spawned) as u64;
+            self.shared.links.counters.handlers_spawned.add(spawned);
         }
         self.tasks.trim(now.mono);
         self.arrivals.end_batch(now);

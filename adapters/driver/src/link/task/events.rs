@@ -9,6 +9,7 @@ use chinwag_core::endpoint::Report;
 use chinwag_core::rpc::{Event, PeerHello};
 use chinwag_core::time::Now;
 
+use super::gathering::Gathering;
 use super::{FlushTurn, Io, LinkTask};
 use crate::base::limits::{WAKE_GROUP_MIN, WAKE_GROUPS};
 
@@ -70,7 +71,11 @@ impl LinkTask {
             self.link.listeners.wake_all();
         }
 
-        self.inbound.handle(now, &mut events);
+        let handlers = self.inbound.handle(now, &mut events);
+        if handlers > 1 {
+            self.woken += handlers;
+            self.may_gather = true;
+        }
         for calls in refused {
             self.inbound.count_refused(calls);
         }
@@ -142,32 +147,38 @@ impl LinkTask {
     }
 
     /// Wakes the callers whose answers have arrived: all of them, or only a first group if the
-    /// batch is large and no other link has had a large batch since this link's last one.
+    /// batch is large and no other link has had a batch since this link's last one.
     ///
     /// Callers that are woken together call again in one write. The two nodes would then work in
     /// alternation, and wake idle threads each time. With groups, the peer handles the first calls
-    /// while the next callers are woken. If other links are active, they fill those gaps.
+    /// while the next callers are woken. If other links are active, they fill those gaps, so this
+    /// link may gather larger writes instead.
     fn wake_group(&mut self) {
         let mut group = self.wakers.len();
-        if group > WAKE_GROUP_MIN {
+        if group > 1 {
             let batch = self.links.count_batch();
             let own_last_batch = std::mem::replace(&mut self.batch, batch);
             let is_only_busy_link = own_last_batch.wrapping_add(1) == batch;
             if is_only_busy_link {
-                group = group.div_ceil(WAKE_GROUPS).max(WAKE_GROUP_MIN);
+                group = group.div_ceil(WAKE_GROUPS).max(WAKE_GROUP_MIN).min(group);
             }
+            self.may_gather = !is_only_busy_link;
         }
 
         self.woken += group;
         self.wakers.drain(..group).for_each(Waker::wake);
     }
 
-    /// Schedules this task again if it has woken several callers, or has more to wake. It then runs
-    /// after those callers, and writes their next calls together. Otherwise the first caller would
-    /// wake it to write a single call, because runtimes poll the most recently woken task next.
-    pub(super) fn come_round(&mut self, cx: &Context<'_>) {
+    /// Schedules this task again if it has woken several callers or handlers, or has more to wake.
+    /// It then runs after them, and writes their messages together. Otherwise the first one would
+    /// wake it to write a single message, because runtimes poll the most recently woken task next.
+    pub(super) fn come_round(&mut self, cx: &Context<'_>, now: Now) {
         let is_due = take(&mut self.woken) > 1 && self.turn == FlushTurn::Idle;
         if is_due || !self.wakers.is_empty() {
+            // Output that is already waiting must not begin its wait again.
+            if self.turn == FlushTurn::Idle {
+                self.gathering = Gathering::new(now.mono, 0);
+            }
             self.turn = FlushTurn::Asked;
             self.link.task_waker.mute();
             cx.waker().wake_by_ref();

@@ -10,6 +10,7 @@
 mod closing;
 mod ending;
 mod events;
+mod gathering;
 mod log;
 mod proof;
 mod receive_buffer;
@@ -31,6 +32,7 @@ use chinwag_core::address::Address;
 use chinwag_core::rpc::{CloseReason, Event, Receiver, Transmit};
 use chinwag_core::time::Instant;
 
+use self::gathering::Gathering;
 use self::receive_buffer::ReceiveBuffer;
 use self::trust::TrustCheck;
 
@@ -57,12 +59,15 @@ pub(crate) struct LinkTask {
     /// The output taken from the state machine and not yet written to the socket.
     out: Transmit,
     turn: FlushTurn,
+    gathering: Gathering,
+    /// Whether writes may take further turns. The latest batch of answers or handlers decides that.
+    may_gather: bool,
     send_half: SendHalf,
     /// Whether the state machine must be polled for events even if no bytes arrive.
     may_have_events: bool,
-    /// The number of callers woken during the current poll.
+    /// The number of callers woken, and of handlers given to tasks, during the current poll.
     woken: usize,
-    /// The node-wide sequence number of this link's last large batch of answers.
+    /// The node-wide sequence number of this link's last batch of several answers.
     batch: u64,
     alarm: Alarm,
     /// [`STALE_AFTER`] after the last poll.
@@ -123,14 +128,15 @@ enum Break {
     Error,
 }
 
-/// The progress of a write that is delayed by one yield to the scheduler, so that other callers can
-/// add their requests to it.
+/// The progress of a write that is delayed by a yield to the scheduler, so that other tasks can add
+/// their messages to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FlushTurn {
     Idle,
     /// The task has woken itself in order to yield.
     Asked,
-    /// The task has been polled again after the yield, and now writes all queued output.
+    /// The task has been polled again after the yield. It writes all queued output, unless its
+    /// [`Gathering`] takes another turn.
     Done,
 }
 
@@ -168,6 +174,8 @@ impl LinkTask {
             receive_buffer: ReceiveBuffer::default(),
             out: Transmit::new(),
             turn: FlushTurn::Idle,
+            gathering: Gathering::default(),
+            may_gather: false,
             send_half: SendHalf::Flushed,
             may_have_events: true,
             woken: 0,
@@ -264,7 +272,7 @@ impl Future for LinkTask {
             // woken, so that the previous group runs first. A timer that fires brings new work.
             let is_over = !has_progressed || !this.wakers.is_empty();
             if is_over && !this.tick(cx, now) {
-                this.come_round(cx);
+                this.come_round(cx, now);
                 if this.node.life.leave.has_reached(Phase::Announced) {
                     this.notify_leave(has_changed || has_progressed);
                 }

@@ -19,10 +19,7 @@ impl LinkTask {
             self.poll_test_dial(cx, now);
         }
 
-        let deadline = {
-            let state = self.link.state.lock();
-            self.deadline(&state)
-        };
+        let deadline = self.link.state.with(|state| self.deadline(state));
         if self.alarm.poll_at(cx, now.mono, Some(deadline)).is_pending() {
             return false;
         }

@@ -9,13 +9,14 @@ use chinwag_core::__driver::rpc::Flush;
 use chinwag_core::rpc::{SLICES_MAX, Transmit};
 use chinwag_core::time::Now;
 
+use super::gathering::Gathering;
 use super::{FlushTurn, Io, LinkTask, SendHalf};
 use crate::base::runtime::Stream;
 
 /// The result of asking the state machine for output to write.
 enum Fill {
     Nothing,
-    /// The task must yield once first, so that other callers can add to the write.
+    /// The task must yield first, so that other tasks can add to the write.
     Later,
     /// Output was taken, and can be written.
     Some,
@@ -105,12 +106,21 @@ impl LinkTask {
             }
             Flush::AfterTurn => match self.turn {
                 FlushTurn::Idle => {
+                    self.gathering = Gathering::new(now.mono, state.machine.queued_len());
                     self.turn = FlushTurn::Asked;
                     return Fill::Later;
                 }
                 // The task has woken itself already, and writes at its next poll.
                 FlushTurn::Asked => return Fill::Nothing,
-                FlushTurn::Done => self.turn = FlushTurn::Idle,
+                FlushTurn::Done => {
+                    if self.may_gather
+                        && self.gathering.handle_turn(now.mono, state.machine.queued_len())
+                    {
+                        self.turn = FlushTurn::Asked;
+                        return Fill::Later;
+                    }
+                    self.turn = FlushTurn::Idle;
+                }
             },
             Flush::Now => self.turn = FlushTurn::Idle,
         }
