@@ -5,6 +5,7 @@ use std::path::Path;
 use chinwag_openraft::Replicated;
 use tempfile::TempDir;
 
+use crate::inside::ReadersClient;
 use crate::process::Process;
 use crate::replica::Shards;
 use crate::{Result, etcd, replica};
@@ -35,18 +36,23 @@ pub(crate) struct Cluster {
     pub(crate) processes: Vec<Process>,
     /// For each process, a client that writes through it. chinwag's find the leader by themselves.
     pub(crate) clients: Vec<Client>,
+    /// For each of chinwag's processes, the readers inside it.
+    pub(crate) readers: Vec<ReadersClient>,
     _files: TempDir,
 }
 
 impl Cluster {
     pub(crate) async fn start(side: Side, folder: &Path) -> Result<Self> {
         let files = tempfile::tempdir_in(folder)?;
-        let (processes, clients) = match side {
+        let (processes, clients, readers) = match side {
             Side::CheapCopy => replica::start(files.path(), 16_384).await?,
             Side::FullCopy => replica::start(files.path(), 1).await?,
-            Side::Etcd => etcd::start(files.path()).await?,
+            Side::Etcd => {
+                let (processes, clients) = etcd::start(files.path()).await?;
+                (processes, clients, Vec::new())
+            }
         };
-        Ok(Self { processes, clients, _files: files })
+        Ok(Self { processes, clients, readers, _files: files })
     }
 
     /// Returns the position of the leader among the processes.
@@ -76,6 +82,14 @@ impl Client {
         match self {
             Self::Chinwag(group) => Ok(group.write(pairs).await?),
             Self::Etcd(member) => member.write(pairs).await,
+        }
+    }
+
+    /// Returns the value of `key` by a linearizable read.
+    pub(crate) async fn read(&self, key: String) -> Result<Option<String>> {
+        match self {
+            Self::Chinwag(group) => Ok(group.read(key).await?),
+            Self::Etcd(member) => member.read(key).await,
         }
     }
 }

@@ -72,6 +72,12 @@ impl Member {
         self.call("/etcdserverpb.KV/Txn", Transaction { success }).await
     }
 
+    /// Reads one key with `Range`, which is linearizable by default.
+    pub(crate) async fn read(&self, key: String) -> Result<Option<String>> {
+        let mut found: Found = self.call("/etcdserverpb.KV/Range", Range { key }).await?;
+        Ok(found.pairs.pop().map(|pair| pair.value))
+    }
+
     pub(crate) async fn leads(&self) -> Result<bool> {
         let status: Status = self.call("/etcdserverpb.Maintenance/Status", ()).await?;
         Ok(status.header.is_some_and(|header| header.member_id == status.leader))
@@ -107,6 +113,24 @@ struct Operation {
 struct Transaction {
     #[prost(message, repeated, tag = "2")]
     success: Vec<Operation>,
+}
+
+#[derive(Message)]
+struct Range {
+    #[prost(string, tag = "1")]
+    key: String,
+}
+
+#[derive(Message)]
+struct Found {
+    #[prost(message, repeated, tag = "2")]
+    pairs: Vec<Pair>,
+}
+
+#[derive(Message)]
+struct Pair {
+    #[prost(string, tag = "5")]
+    value: String,
 }
 
 #[derive(Message)]

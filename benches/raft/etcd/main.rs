@@ -7,6 +7,7 @@
 
 mod cluster;
 mod etcd;
+mod inside;
 mod load;
 mod process;
 mod replica;
@@ -14,12 +15,24 @@ mod replica;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 
 use crate::cluster::{Cluster, Side};
-use crate::load::Round;
+use crate::load::{Load, Operation, Round};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// The number of keys in the small state.
+const FEW_KEYS: u32 = 1_000;
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Measurement {
+    LoneWrite,
+    SilentLeader,
+    LoneRead,
+    Readers,
+    Writers,
+}
 
 /// Measures `Replicated` beside etcd.
 #[derive(Parser)]
@@ -34,6 +47,12 @@ struct Args {
     /// should span a snapshot, which on 300,000 keys comes every 160,000 writes.
     #[arg(long, default_value_t = 36_000, value_parser = clap::value_parser!(u32).range(64..))]
     writes: u32,
+    /// The reads of 64 clients in one round; one client makes a twentieth.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(64..))]
+    reads: u32,
+    /// The measurements to make, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Measurement>,
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Cargo passes this.
@@ -41,6 +60,12 @@ struct Args {
     bench: bool,
     #[command(subcommand)]
     child: Option<replica::Child>,
+}
+
+impl Args {
+    fn wants(&self, measurement: Measurement) -> bool {
+        self.only.is_empty() || self.only.contains(&measurement)
+    }
 }
 
 #[expect(clippy::print_stderr, reason = "returning the error would print it with `Debug`")]
@@ -64,61 +89,126 @@ async fn run() -> Result<()> {
         }
         None => println!("There is no etcd in PATH (Debian: etcd-server), so chinwag runs alone."),
     }
-    small_state(&args, &sides).await?;
-    sides.push(Side::FullCopy);
-    large_state(&args, &sides).await
+
+    if args.wants(Measurement::LoneWrite) {
+        lone_write(&args, &sides).await?;
+    }
+    if args.wants(Measurement::SilentLeader) {
+        silent_leader(&args, &sides).await?;
+    }
+    if args.wants(Measurement::LoneRead) {
+        reads(&args, &sides, 1, args.reads / 20).await?;
+    }
+    if args.wants(Measurement::Readers) {
+        reads(&args, &sides, 64, args.reads).await?;
+    }
+    if args.wants(Measurement::Writers) {
+        sides.push(Side::FullCopy);
+        writers(&args, &sides).await?;
+    }
+    Ok(())
 }
 
-/// Measures one client and then a silent leader, on a new cluster in each round.
-async fn small_state(args: &Args, sides: &[Side]) -> Result<()> {
-    let mut results = vec![(Vec::new(), Vec::new()); sides.len()];
+/// Returns the writes of one client on a small state.
+fn lone_writes(args: &Args) -> Load {
+    Load { operation: Operation::Write, clients: 1, numbers: 0..args.writes / 20, keys: FEW_KEYS }
+}
+
+/// Measures one writer, on a new cluster in each round.
+async fn lone_write(args: &Args, sides: &[Side]) -> Result<()> {
+    let mut results = vec![Vec::new(); sides.len()];
     for _ in 0..args.rounds {
-        for (&side, (rounds, outages)) in sides.iter().zip(&mut results) {
+        for (&side, rounds) in sides.iter().zip(&mut results) {
             let cluster = Cluster::start(side, &args.folder).await?;
-            rounds.push(load::write(&cluster, 1, 0..args.writes / 20, 1_000).await?);
+            rounds.push(lone_writes(args).measure(&cluster).await?);
+        }
+    }
+
+    println!("\nWrites of one client");
+    sides.iter().zip(&results).for_each(|(side, rounds)| print(side.name(), rounds));
+    Ok(())
+}
+
+/// Measures the outage after a leader falls silent, on a new cluster in each round.
+async fn silent_leader(args: &Args, sides: &[Side]) -> Result<()> {
+    let mut results = vec![Vec::new(); sides.len()];
+    for _ in 0..args.rounds {
+        for (&side, outages) in sides.iter().zip(&mut results) {
+            let cluster = Cluster::start(side, &args.folder).await?;
+            lone_writes(args).measure(&cluster).await?;
             outages.push(load::silence_leader(&cluster).await?.as_millis());
         }
     }
-    println!("\nOne client");
-    sides.iter().zip(&results).for_each(|(side, (rounds, _))| print(*side, rounds));
+
     println!("\nA silent leader, until the next write");
-    for (side, (_, mut outages)) in sides.iter().zip(results) {
+    for (side, mut outages) in sides.iter().zip(results) {
         outages.sort_unstable();
         println!("{:20} median {} ms of {outages:?}", side.name(), outages[outages.len() / 2]);
     }
     Ok(())
 }
 
-/// Measures 64 clients. The clusters stay for all rounds, so that their snapshots count.
-async fn large_state(args: &Args, sides: &[Side]) -> Result<()> {
-    let mut clusters = Vec::new();
-    for &side in sides {
-        let cluster = Cluster::start(side, &args.folder).await?;
-        load::fill(&cluster, args.keys).await?;
-        clusters.push((cluster, Vec::new()));
-    }
-    for first in (0..args.rounds).map(|round| round * args.writes) {
+/// Measures `count` linearizable reads by `clients`. The first side is chinwag's.
+async fn reads(args: &Args, sides: &[Side], clients: u32, count: u32) -> Result<()> {
+    let load = Load { operation: Operation::Read, clients, numbers: 0..count, keys: FEW_KEYS };
+    let mut clusters = start_filled(args, sides, FEW_KEYS).await?;
+    let mut inside = Vec::new();
+    for _ in 0..args.rounds {
         for (cluster, rounds) in &mut clusters {
-            rounds.push(load::write(cluster, 64, first..first + args.writes, args.keys).await?);
+            rounds.push(load.measure(cluster).await?);
         }
+        let (chinwag, _) = &clusters[0];
+        inside.push(load.measure_inside(chinwag).await?);
     }
-    println!("\n64 clients on {} keys", args.keys);
-    sides.iter().zip(&clusters).for_each(|(side, (_, rounds))| print(*side, rounds));
+
+    println!("\nReads, {clients} at a time");
+    sides.iter().zip(&clusters).for_each(|(side, (_, rounds))| print(side.name(), rounds));
+    print("chinwag, in leader", &inside);
     Ok(())
 }
 
+/// Measures 64 writers. The clusters stay for all rounds, so that their snapshots count.
+async fn writers(args: &Args, sides: &[Side]) -> Result<()> {
+    let mut clusters = start_filled(args, sides, args.keys).await?;
+    for first in (0..args.rounds).map(|round| round * args.writes) {
+        let numbers = first..first + args.writes;
+        let load = Load { operation: Operation::Write, clients: 64, numbers, keys: args.keys };
+        for (cluster, rounds) in &mut clusters {
+            rounds.push(load.measure(cluster).await?);
+        }
+    }
+
+    println!("\nWrites of 64 clients on {} keys", args.keys);
+    sides.iter().zip(&clusters).for_each(|(side, (_, rounds))| print(side.name(), rounds));
+    Ok(())
+}
+
+/// Starts a cluster with `keys` keys for each side, and gives it an empty list of rounds.
+async fn start_filled(
+    args: &Args,
+    sides: &[Side],
+    keys: u32,
+) -> Result<Vec<(Cluster, Vec<Round>)>> {
+    let mut clusters = Vec::new();
+    for &side in sides {
+        let cluster = Cluster::start(side, &args.folder).await?;
+        load::fill(&cluster, keys).await?;
+        clusters.push((cluster, Vec::new()));
+    }
+    Ok(clusters)
+}
+
 /// Prints the figures over all rounds, because a median would hide the rounds with a snapshot.
-fn print(side: Side, rounds: &[Round]) {
+fn print(name: &str, rounds: &[Round]) {
     let sum = |part: fn(&Round) -> f64| rounds.iter().map(part).sum::<f64>();
-    let writes = sum(|it| it.writes);
-    let rates = Vec::from_iter(rounds.iter().map(|it| it.writes / it.time.as_secs_f64()));
+    let operations = sum(|it| it.operations);
+    let rates = Vec::from_iter(rounds.iter().map(|it| it.operations / it.time.as_secs_f64()));
     let stalls = Vec::from_iter(rounds.iter().map(|it| it.slowest.as_millis()));
     println!(
-        "{:20} {:.0} writes/s {rates:.0?}, each {:.1} kB to disk and {:.2} ms of CPU; slowest \
+        "{name:20} {:.0} a second {rates:.0?}, each {:.1} kB to disk and {:.0} µs of CPU; slowest \
          {stalls:?} ms",
-        side.name(),
-        writes / sum(|it| it.time.as_secs_f64()),
-        sum(|it| it.usage.written as f64) / writes / 1e3,
-        sum(|it| it.usage.cpu.as_secs_f64()) / writes * 1e3,
+        operations / sum(|it| it.time.as_secs_f64()),
+        sum(|it| it.usage.written as f64) / operations / 1e3,
+        sum(|it| it.usage.cpu.as_secs_f64()) / operations * 1e6,
     );
 }

@@ -12,6 +12,7 @@ use chinwag_tokio::{Guest, Node};
 
 use crate::Result;
 use crate::cluster::{Client, Pairs};
+use crate::inside::{Readers, ReadersClient};
 use crate::process::Process;
 
 const VOTERS: [u64; 3] = [1, 2, 3];
@@ -70,13 +71,17 @@ impl Child {
         let log = RedbLog::open(folder.join(id.to_string())).await?;
         let state = Shards((0..shards).map(|_| Arc::default()).collect());
         let group = Replicated::start(&node, VOTERS, log, state).await?;
+        node.add_service(Readers(group.clone()))?;
         println!("{}", node.local_addr());
         Err(group.stopped().await.into())
     }
 }
 
 /// Starts the voters with their logs in `folder`, and waits until all are ready.
-pub(crate) async fn start(folder: &Path, shards: usize) -> Result<(Vec<Process>, Vec<Client>)> {
+pub(crate) async fn start(
+    folder: &Path,
+    shards: usize,
+) -> Result<(Vec<Process>, Vec<Client>, Vec<ReadersClient>)> {
     let mut processes = Vec::new();
     let mut addrs = Vec::new();
     for id in VOTERS {
@@ -91,7 +96,8 @@ pub(crate) async fn start(folder: &Path, shards: usize) -> Result<(Vec<Process>,
     let group = Replicated::guest(&guest, VOTERS);
     for _ in 0..300 {
         if group.report().await?.ready.len() == VOTERS.len() {
-            return Ok((processes, vec![Client::Chinwag(group); VOTERS.len()]));
+            let readers = VOTERS.map(|id| ReadersClient(guest.client(id).without_timeout()));
+            return Ok((processes, vec![Client::Chinwag(group); VOTERS.len()], readers.into()));
         }
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
