@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use chinwag::messages::{Cbor, Method, Never, Received};
 use chinwag::server::{Handler, StreamHandler};
 use chinwag::{Bytes, Code, Context, Incoming, NodeRuntime, Outgoing, Raw, Status};
-use futures_lite::future::poll_once;
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest};
 use openraft::type_config::alias::VoteOf;
 
 use super::ignored_fields::refuse_entries;
+use super::run_to_end::run_to_end;
 use super::service::{RaftMember, Replica};
 use crate::messages::AppendEntriesResponse;
 use crate::methods::{
@@ -81,17 +81,14 @@ impl Replica {
         let batch = self.shared.log.originals().register::<AnyTypes>(&request.entries, originals);
         let batch = batch.map_err(failed)?;
         let member = member.clone();
-        let mut append = Box::pin(async move {
+        let append = Box::pin(async move {
             let _registered = batch;
             member.append(request).await
         });
 
         // The first poll queues the request, in the order of arrival. openraft then appends the
-        // entries even if this handler is cancelled, so a task holds their bytes.
-        match poll_once(&mut append).await {
-            Some(reply) => reply,
-            None => runtime.spawn(append).await.map_err(failed)?,
-        }
+        // entries even if this handler is cancelled, so their bytes must outlive it.
+        run_to_end(runtime.clone(), append).await
     }
 
     /// Waits for the entry at `index`, if the call may have overtaken it. Returns `false` if that

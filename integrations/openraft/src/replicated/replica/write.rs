@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use chinwag::Status;
 use chinwag::protocol::time::Instant;
-use chinwag::{NodeRuntime, Status};
-use futures_lite::future::{Boxed, or};
+use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use tokio::sync::watch;
 
 use super::leader::{Leader, deposed, unknown};
+use super::run_to_end::run_to_end;
 use super::service::{RaftMember, Replica};
 use crate::replicated::bridge::Proposal;
 use crate::replicated::gate::Turn;
@@ -131,27 +132,4 @@ fn is_lone_voter(member: &RaftMember) -> bool {
     let now = metrics.borrow_watched();
     let sets = now.membership_config.get_joint_config();
     sets.iter().all(|set| set.len() == 1)
-}
-
-/// Awaits `future`. If this wait is cancelled, the future goes on as a task.
-async fn run_to_end<T: Send + 'static>(runtime: NodeRuntime, future: Boxed<T>) -> T {
-    struct SpawnOnDrop<T: Send + 'static> {
-        runtime: NodeRuntime,
-        unfinished: Option<Boxed<T>>,
-    }
-
-    impl<T: Send + 'static> Drop for SpawnOnDrop<T> {
-        fn drop(&mut self) {
-            if let Some(future) = self.unfinished.take()
-                && !self.runtime.has_ended()
-            {
-                self.runtime.spawn(async { drop(future.await) });
-            }
-        }
-    }
-
-    let mut guard = SpawnOnDrop { runtime, unfinished: None };
-    let output = guard.unfinished.insert(future).await;
-    guard.unfinished = None;
-    output
 }
