@@ -9,6 +9,7 @@ use chinwag_openraft::{RedbLog, ReplicaError, Replicated, Settings};
 use chinwag_sim::fault::DiskFault;
 use chinwag_sim::{check, millis, secs};
 use chinwag_tests::cases::{check_cases, in_turn};
+use futures_util::future::join_all;
 
 use crate::group::{FILE, Group, VOTERS};
 use crate::machine::{Command, Map, Route, put};
@@ -164,7 +165,9 @@ async fn a_panic_fails_a_read_and_stops_a_replica_that_applies() {
     let node: Node = node.expect("starts").into();
     let handle = Replicated::start(&node, [1], RedbLog::in_memory(), Map::default()).await;
     let handle = handle.expect("starts").timeout(secs(60));
-    let read = handle.read("panic".into()).await.expect_err("it panics");
+    let batch = join_all(["a", "panic", "b"].map(|key| handle.read(key.into()))).await;
+    assert!(matches!(batch[..], [Ok(None), Err(_), Ok(None)]), "{batch:?}");
+    let read = batch[1].as_ref().expect_err("it panics");
     assert!(read.message.contains("`StateMachine::query` has panicked: a planted"), "{read}");
     let in_task = handle.clone();
     let written = tokio::spawn(async move { in_task.write(put("a", "1")).await }).await;

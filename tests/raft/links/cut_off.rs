@@ -11,7 +11,7 @@ use chinwag_tests::cases::{check_cases, in_turn};
 use futures_lite::future::zip;
 use futures_util::future::join_all;
 
-use crate::group::Group;
+use crate::group::{Group, VOTERS};
 use crate::machine::{Map, put};
 
 /// The host that does not vote, and reaches all others.
@@ -64,6 +64,45 @@ fn reads_are_linearizable_while_answers_are_late_and_the_leader_is_cut_off() {
         zip(join_all((0..160).map(read)), writes).await;
         history.check().unwrap_or_else(|error| panic!("{error}"));
         assert_ne!(group.map(one).get("a"), group.map(leader).get("a"), "another leader writes");
+    });
+}
+
+/// The followers confirm one read, and then hear no more of the leader. Their answers are so late
+/// that another leader has written meanwhile, so they must confirm none of the later reads.
+#[test]
+fn a_read_does_not_join_a_round_that_began_before_it() {
+    check(0..2, |world| async move {
+        let (group, [leader, one, other]) = Group::formed(&world).await;
+        let history = History::default();
+        let handle = group.on(leader).timeout(secs(3));
+        record(&history, &handle, Some("old".into())).await;
+        world.run_for(secs(1)).await;
+        record(&history, &handle, None).await;
+
+        let quality = Quality { delay: millis(1_900), ..Quality::default() };
+        let late = Fault::Link { from: vec![one, other], to: vec![leader], quality };
+        world.now_goes_wrong().fault(late);
+        world.at(world.now() + millis(10)).one_way([leader], [one, other]);
+        world.run_for(millis(1)).await;
+        let began = world.now();
+
+        let confirmed_read = async {
+            let read = handle.read("a".into()).await;
+            assert_eq!(read.expect("the late answers confirm it").as_deref(), Some("old"));
+        };
+        // A new handle finds the leader just before its lease ends, and trusts it for a second.
+        let client = Replicated::client(&world.node(leader).expect("it runs"), VOTERS);
+        let later_read = async |number| {
+            world.run_for(millis(700) + millis(50) * number).await;
+            record(&history, &client.timeout(secs(3)), None).await;
+        };
+        let write = async {
+            world.run_for(millis(1_100)).await;
+            record(&history, &group.on(one), Some("new".into())).await;
+            assert!(world.now() - began < millis(1_600), "no read follows the write");
+        };
+        zip(zip(confirmed_read, write), join_all((0..20).map(later_read))).await;
+        history.check().unwrap_or_else(|error| panic!("{error}"));
     });
 }
 

@@ -12,17 +12,14 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftDataMetrics;
 use openraft::{
-    ChangeMembers, EmptyNode, EntryPayload, LinearizerOption, LogIdOptionExt, Membership,
-    Precondition, RaftMetrics, ReadPolicy,
+    ChangeMembers, EmptyNode, EntryPayload, LogIdOptionExt, Membership, Precondition, RaftMetrics,
 };
 use tokio::sync::Mutex;
 
 use super::service::RaftMember;
-use super::shared::Shared;
-use crate::StateMachine;
 use crate::handover::{ASK_TIMEOUT, would_lead};
 use crate::replicated::peers::Peers;
-use crate::replicated::state::{AnyTypes, AnyValue};
+use crate::replicated::state::AnyTypes;
 use crate::replicated::wire::{Ids, LogId, Outcome, Report};
 
 /// The most voters of a group. The leader starts to call each new one, even if no node has its id,
@@ -53,22 +50,6 @@ impl Leader {
 
         let answer = metrics.wait_until(|now| now.last_quorum_acked != answered_at);
         let _may_be_cut_off = runtime.timeout(silence_max.saturating_sub(silence), answer).await;
-    }
-
-    /// Answers `query`, if a majority confirms the leadership in time.
-    pub(crate) async fn read(
-        self,
-        query: AnyValue,
-        shared: &Shared,
-    ) -> Result<Outcome<AnyValue>, Status> {
-        // `ReadIndex` has a majority confirm the leadership. The leader's lease is not enough,
-        // because followers may end it early.
-        let read_index = LinearizerOption::from(ReadPolicy::ReadIndex)
-            .with_wait_timeout(shared.timing.silence_max);
-        if self.0.raft.ensure_linearizable(read_index).await.is_err() {
-            return Ok(deposed());
-        }
-        shared.queries.ask(&self.0, |state| state.query(query)).await
     }
 
     pub(crate) async fn report(self) -> Result<Outcome<Report>, Status> {

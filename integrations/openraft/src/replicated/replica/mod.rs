@@ -6,6 +6,7 @@ mod follower;
 mod ignored_fields;
 mod leader;
 mod life;
+mod read;
 mod run_to_end;
 mod service;
 mod shards;

@@ -12,6 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
 use super::leader::{Leader, unknown};
+use super::read::read;
 use super::shards::Shards;
 use super::shared::Shared;
 use super::write::write;
@@ -148,7 +149,7 @@ impl Replica {
 
     #[inline(never)]
     pub(crate) fn read(&self, query: AnyValue) -> BoxFuture<'_, Result<Outcome<AnyValue>, Status>> {
-        Box::pin(self.lead(|leader| leader.read(query, &self.shared)))
+        Box::pin(self.lead(|leader| read(leader, &self.shared, query)))
     }
 
     /// Runs `work` if this replica is the leader, and otherwise answers `Outcome::NotNow`.

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, watch};
 
 use super::departures::Abandoned;
 use super::ignored_fields::Refusals;
+use super::read::OpenBatch;
 use crate::log::{EntryLog, Mark};
 use crate::network::{Borrowed, BoxFuture, Header, LogEnd, Sender};
 use crate::replicated::gate::{Gate, Limit};
@@ -38,6 +39,7 @@ pub(crate) struct Shared {
     pub(crate) permit: Permit,
     pub(crate) applied: Applied,
     pub(crate) queries: Queries,
+    pub(crate) open_batch: OpenBatch,
     pub(crate) snapshots: Snapshots,
     pub(crate) witness: Witness,
     pub(crate) changes: Arc<Changes>,
@@ -84,6 +86,7 @@ impl Shared {
             log,
             applied: Applied::default(),
             queries: Queries::default(),
+            open_batch: OpenBatch::default(),
             snapshots: Snapshots::new(settings.snapshot_every),
             witness: Witness::default(),
             changes: Arc::default(),

@@ -1,7 +1,7 @@
-//! [`Queries`]: answers all waiting queries in one turn of the state machine.
+//! [`Queries`]: answers all waiting queries of the local copy in one turn of the state machine.
 //!
-//! openraft takes several steps for each request to the state machine. If reads that were confirmed
-//! together ended one by one, their callers would miss each other's next heartbeat or batch.
+//! openraft takes several steps for each request to the state machine. Without a shared turn, the
+//! watchers that one change has woken would end one by one.
 
 use std::future::ready;
 use std::mem;
