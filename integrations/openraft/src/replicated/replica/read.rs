@@ -13,7 +13,7 @@ use std::future::ready;
 use std::sync::{Arc, Mutex};
 
 use chinwag::{Code, Status};
-use futures_lite::future::or;
+use futures_lite::future::{or, yield_now};
 use openraft::{LinearizerOption, ReadPolicy};
 use tokio::sync::oneshot;
 
@@ -71,7 +71,6 @@ fn join_batch(member: Arc<RaftMember>, shared: &Arc<Shared>, read: Read) -> Inte
     *open = Some(Batch { reads: vec![read], interest: interest.clone() });
     drop(open);
 
-    // The batch stays open until the task runs, so a lone read waits for no timer.
     let shared = shared.clone();
     member.node.runtime().spawn(async move {
         or(run_round(&member, &shared), async { drop(is_unwanted.await) }).await;
@@ -80,6 +79,9 @@ fn join_batch(member: Arc<RaftMember>, shared: &Arc<Shared>, read: Read) -> Inte
 }
 
 async fn run_round(member: &RaftMember, shared: &Shared) {
+    // tokio runs a new task next, ahead of the other readers that are ready to join.
+    yield_now().await;
+
     let reads = shared.open_batch.close();
     if !reaches_read_index(member, shared).await {
         return;
