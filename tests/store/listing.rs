@@ -173,7 +173,7 @@ fn more_keyspaces_than_are_compared_at_once_all_arrive() {
 fn large_differences_are_fetched_one_keyspace_at_a_time() {
     const ROUND_TRIP: Duration = Duration::from_secs(1);
     // The keyspaces have too many documents for `FetchFew`, or too large ones.
-    for (keys, len) in [(65, 1), (1, 17_000)] {
+    for (keys, len) in [(65, 1), (1, 9_000)] {
         check(0..1, |world| async move {
             let deployment = with_a_link_down(&world).await;
             let value = Bytes::from(vec![7; len]);

@@ -74,7 +74,7 @@ pub const RANGES_MAX: usize = 256;
 pub(crate) const FEW_MAX: usize = 64;
 
 /// The most bytes of keys and values in a reply to `FetchFew`.
-pub(crate) const FEW_LEN_MAX: usize = 16 << 10;
+pub(crate) const FEW_LEN_MAX: usize = 8 << 10;
 
 /// The maximum number of entries that a replica lists for one compared key-hash range. For a fuller
 /// range it sends the checksums of the subranges instead. A range of a single hash has no

@@ -5,8 +5,8 @@
 //! Suppose that a read takes `a` from the cache, and a batch with `a` and `b` is stored before the
 //! storage has read `b`. The user would see half of that batch.
 //!
-//! The invariant is that a result shows the replica at one moment. So if the storage returns another
-//! version than the index had, the read asks it again for all keys.
+//! The invariant is that a result shows the replica at one moment. So if the storage returns
+//! another version than the index had, the read asks it again for all keys.
 
 use std::sync::Arc;
 use std::time::Duration;

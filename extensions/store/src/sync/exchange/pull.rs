@@ -16,12 +16,17 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use super::{Exchange, Opening, Surplus};
+use crate::model::range::Range;
+use crate::replica::{Failure, Replica};
 use crate::roster::RosterId;
 use crate::roster::summary::Phase;
 use crate::sync::shared::Shared;
 
-/// The most keyspaces that a pull compares at once. Their replies together are smaller than a batch.
+/// The most keyspaces that a pull compares at once. All their replies are smaller than one batch.
 const KEYSPACES_AT_ONCE_MAX: usize = 64;
+
+/// A keyspace's name, and its root hash at the peer.
+type Root<'a> = (&'a str, u64);
 
 impl<'a> Exchange<'a> {
     /// Gives the local replica every document that `peer` holds now. Fails unless both vote under
@@ -43,19 +48,21 @@ impl<'a> Exchange<'a> {
             return Err(voters_changed());
         }
 
+        let differing = differing_roots(replica, &opening).await?;
         let mut exchange = Self::new(shared, &opening, true, Surplus::Kept)?;
-        exchange.transfer.share_among(opening.roots.len().min(KEYSPACES_AT_ONCE_MAX));
-        exchange.keyspaces_together(&opening).await?;
+        exchange.transfer.share_among(differing.len().min(KEYSPACES_AT_ONCE_MAX));
+        exchange.keyspaces_together(differing).await?;
+
         if is_ready_under_roster() { Ok(()) } else { Err(voters_changed()) }
     }
 
-    /// Compares the peer's keyspaces, up to `KEYSPACES_AT_ONCE_MAX` at a time.
-    async fn keyspaces_together(&self, opening: &Opening) -> Result<(), Status> {
-        let mut waiting = opening.roots.iter();
+    /// Compares the keyspaces of `roots`, up to `KEYSPACES_AT_ONCE_MAX` at a time.
+    async fn keyspaces_together(&self, roots: Vec<Root<'_>>) -> Result<(), Status> {
+        let mut waiting = roots.into_iter();
         let mut running = FuturesUnordered::new();
         loop {
             for (name, theirs) in waiting.by_ref().take(KEYSPACES_AT_ONCE_MAX - running.len()) {
-                running.push(self.whole_keyspace(name, *theirs));
+                running.push(self.whole_keyspace(name, theirs));
             }
 
             let Some(compared) = running.next().await else { return Ok(()) };
@@ -67,4 +74,19 @@ impl<'a> Exchange<'a> {
         let mut last = u64::MAX;
         self.keyspace(name, theirs, &mut last).await
     }
+}
+
+/// Returns the peer's roots that differ from the local ones.
+async fn differing_roots<'a>(
+    replica: &Replica,
+    opening: &'a Opening,
+) -> Result<Vec<Root<'a>>, Failure> {
+    let mut differing = Vec::new();
+    for (name, &theirs) in &opening.roots {
+        replica.documents.rebuild_if_doubtful(name).await?;
+        if replica.documents.index(name, |index| index.sum(Range::ALL).sum) != theirs {
+            differing.push((name.as_str(), theirs));
+        }
+    }
+    Ok(differing)
 }

@@ -26,7 +26,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use crate::model::document::Document;
 use crate::model::key::Key;
-use crate::model::limits::{EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX, FEW_MAX};
+use crate::model::limits::{BATCH_MAX, EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX, FEW_MAX};
 use crate::model::range::{Range, hash_of};
 use crate::replica::disk::queue::Background;
 use crate::replica::wire::{
@@ -74,7 +74,7 @@ pub(super) struct ExchangeClient<'a> {
     idle: AtomicUsize,
     /// The number of keyspaces that may use this client at once.
     keyspaces: usize,
-    /// The lock that a keyspace holds while it sends `Fetch` and stores the replies.
+    /// The lock that a keyspace holds while it uses `Fetch`, or writes to a slow storage.
     fetching: Mutex<()>,
     /// One permit for each of the `SMALL_STORES_MAX`.
     small_stores: Semaphore,
@@ -142,6 +142,9 @@ impl<'a> ExchangeClient<'a> {
         let Some(fetched) = reply.as_ref() else { return Ok(false) };
 
         let _permit = self.small_stores.acquire().await;
+        // Limited batches mean that the storage is slow, so users' writes must get in between.
+        let is_slow = self.fetches.batch_max() < BATCH_MAX;
+        let _alone = if is_slow { Some(self.fetching.lock().await) } else { None };
         self.store_reply(name, fetched, token).await?;
         Ok(true)
     }
