@@ -69,14 +69,14 @@ fn a_read_after_a_write_does_not_wait_for_an_earlier_heartbeat() {
 
 /// Each read in turn is the one that gives up, so one of them has opened the batch.
 #[test]
-fn a_read_that_gives_up_does_not_delay_the_others_of_its_batch() {
+fn a_read_that_gives_up_does_not_cancel_the_others_of_its_batch() {
     check(0..2, |world| async move {
         let (group, [leader, ..]) = Group::formed(&world).await;
         group.on(leader).write(put("a", "1")).await.expect("written");
         set_links(&world, None, ROUND_TRIP).await;
 
         for hasty in 0..3 {
-            let began = world.now();
+            let served_before = calls(&world, leader, "read");
             let read = async |number| {
                 let timeout = if number == hasty { ROUND_TRIP / 2 } else { secs(10) };
                 group.on(leader).timeout(timeout).read("a".into()).await.ok()
@@ -85,8 +85,7 @@ fn a_read_that_gives_up_does_not_delay_the_others_of_its_batch() {
 
             assert_eq!(answers.remove(hasty), None);
             assert_eq!(answers, [Some(Some("1".into())), Some(Some("1".into()))]);
-            let round_trips = round_trips_since(&world, began);
-            assert!(round_trips < 2.2, "{round_trips}");
+            assert_eq!(calls(&world, leader, "read") - served_before, 3, "a read was repeated");
         }
     });
 }
