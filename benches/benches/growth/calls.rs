@@ -52,6 +52,16 @@ impl Server {
     }
 }
 
+struct Shop;
+
+#[service(name = "shop")]
+impl Shop {
+    #[method(name = "buy", needs = ["stock"])]
+    async fn buy(&self, count: u64) -> u64 {
+        count
+    }
+}
+
 /// Starts a caller, which is the first node, and connects it to `count` servers.
 async fn start(count: usize) -> Outcome<Vec<Node>> {
     let nodes = cluster(1 + count).await?;
@@ -93,6 +103,42 @@ async fn echo_balanced(servers: usize, calls: usize, echo: &Echo) -> Outcome {
 
     let meter = Meter::start();
     each(0..calls, |_| async { Ok::<_, Status>(client.echo(echo).await?.into_owned()?) }).await?;
+    Ok(meter.stop())
+}
+
+pub(crate) async fn need(trial: &Trial) -> Outcome {
+    let nodes = start(4).await?;
+    let mut conditions = Vec::new();
+    for server in &nodes[1..] {
+        for name in trial.keys(trial.size - 1).into_iter().chain(["stock".into()]) {
+            conditions.push(server.condition(name));
+        }
+    }
+    conditions.iter().for_each(|condition| condition.set_ready());
+
+    buy_balanced(&nodes).await
+}
+
+pub(crate) async fn find_ready(trial: &Trial) -> Outcome {
+    let nodes = start(trial.size).await?;
+    let conditions = Vec::from_iter(nodes[1..].iter().map(|server| server.condition("stock")));
+    conditions[trial.rng().index(trial.size)].set_ready();
+
+    buy_balanced(&nodes).await
+}
+
+async fn buy_balanced(nodes: &[Node]) -> Outcome {
+    for server in &nodes[1..] {
+        server.add_service(Shop)?;
+    }
+    let client = ShopClient(nodes[0].balanced());
+    // The caller has yet to learn which members serve it.
+    while client.buy(0).await.is_err() {
+        tokio::task::yield_now().await;
+    }
+
+    let meter = Meter::start();
+    each(0..2_000, |count| client.buy(count)).await?;
     Ok(meter.stop())
 }
 
@@ -167,6 +213,22 @@ pub(crate) async fn send_at_once(trial: &Trial) -> Outcome {
 
     let meter = Meter::start();
     spawn_all(numbers.into_iter().map(|number| send_notes(client(&nodes), vec![number]))).await?;
+    Ok(meter.stop())
+}
+
+pub(crate) async fn flush_in_turn(trial: &Trial) -> Outcome {
+    let nodes = start(1).await?;
+    let client = client(&nodes);
+    let numbers = trial.numbers(trial.size);
+
+    let meter = Meter::start();
+    let mut senders = Vec::new();
+    for number in numbers {
+        let mut sender = client.0.sender();
+        sender.send(&Note(number)).await?;
+        sender.flush().await?;
+        senders.push(sender);
+    }
     Ok(meter.stop())
 }
 

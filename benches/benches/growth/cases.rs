@@ -4,7 +4,10 @@
 //! visits the whole state. Where an operation may rightly do so, the case fixes their number.
 
 use crate::trial::{Outcome, Trial};
-use crate::{calls, checker, leases, members, raft, registry, simulator, store, tool, topics};
+use crate::{
+    calls, checker, checkpoints, guests, leases, members, raft, registry, simulator, store, tool,
+    topics,
+};
 
 pub(crate) struct Case {
     /// The area and the job, in which N stands for the size.
@@ -37,12 +40,17 @@ pub(crate) const CASES: &[Case] = cases! {
     "calls: N at once", 1_000, on_tokio(calls::at_once);
     "calls: 2,000 are balanced over N members", 4, on_tokio(calls::balance);
     "calls: 200 balanced ones decode N bytes", 4_000, on_tokio(calls::decode);
+    "calls: 2,000 balanced ones need one of N conditions", 100, on_tokio(calls::need);
+    "calls: 2,000 find the one of N members that meets their need", 4, on_tokio(calls::find_ready);
     "calls: N are recorded as metrics", 2_000, on_tokio(calls::record_metrics);
     "streams: one has N chunks", 2_000, on_tokio(calls::upload);
     "streams: N at once", 100, on_tokio(calls::upload_at_once);
     "streams: N subscriptions get ten chunks", 100, on_tokio(calls::subscribe);
     "one-way: N messages", 5_000, on_tokio(calls::send);
     "one-way: N tasks send and flush", 500, on_tokio(calls::send_at_once);
+    "one-way: N senders flush one after another", 500, on_tokio(calls::flush_in_turn);
+    "guests: N connect by certificate, and make ten calls", 10, simulated(guests::connect);
+    "guests: one with a certificate makes N calls at once", 500, simulated(guests::call_at_once);
 
     "registry: N entries are set, read and removed", 2_000, on_tokio(registry::set);
     "registry: N watches get a change each", 500, on_tokio(registry::watch);
@@ -59,11 +67,17 @@ pub(crate) const CASES: &[Case] = cases! {
     "leases: N nodes hold 256 slots for 10 s", 5, simulated(leases::hold);
     "leases: N slots lose a holder to a kill", 400, simulated(leases::kill);
     "leases: N calls go to N slots", 400, simulated(leases::call);
+    "leases: N subscriptions go to N slots", 200, simulated(leases::subscribe);
     "leases: a batch has N keys", 2_000, simulated(leases::batch);
     "kept slots: a node joins N slots", 400, simulated(leases::join);
     "kept slots: a node leaves N slots", 400, simulated(leases::move_slots);
     "kept slots: a node leaves 64 slots with N keys", 10_000, simulated(leases::move_keys);
-    "kept slots: N save a checkpoint", 50, simulated(leases::save);
+    "kept slots: N save a checkpoint", 50, simulated(checkpoints::save);
+    "kept slots: N commit at once", 50, simulated(checkpoints::commit_slots);
+    "kept slots: 64 get N commits at once", 1_000, simulated(checkpoints::commit_often);
+    "kept slots: N are visited 100 times", 200, simulated(checkpoints::visit);
+    "kept slots: all nodes stop, and save N", 50, simulated(checkpoints::stop_slots);
+    "kept slots: all nodes stop, and save N kB in 64", 2_500, simulated(checkpoints::stop_bytes);
 
     "store: N puts", 1_000, on_tokio(store::put);
     "store: N gets", 1_000, on_tokio(store::get);
@@ -91,9 +105,13 @@ pub(crate) const CASES: &[Case] = cases! {
 
     "Raft: N writes and reads", 500, simulated(raft::write);
     "Raft: N watchers see ten writes", 200, simulated(raft::watch);
+    "Raft: N watchers see ten writes by `next_fresh`", 200, simulated(raft::watch_fresh);
+    "Raft: N reads at once", 500, simulated(raft::read_at_once);
     "Raft: three replicas take a snapshot of N keys", 5_000, simulated(raft::snapshot);
     "Raft: a new voter copies N keys", 5_000, simulated(raft::join);
     "Raft: N groups start, and idle for 2 s", 5, simulated(raft::start_groups);
+    "Raft: a node with N groups leaves, and saves their witnesses", 5, simulated(raft::leave);
+    "Raft file: a stop and start with a witness of N keys", 5_000, on_tokio(raft::restart);
     "Raft file: a backup of N keys", 5_000, on_tokio(raft::back_up);
     "Raft file: a recovery and start with N keys", 5_000, on_tokio(raft::recover);
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use chinwag::{Node, Status, View, message, service};
+use chinwag::{Node, Outgoing, Status, View, message, service};
 use chinwag_leases::{Kept, Leases, NotHolder};
 use chinwag_sim::{World, secs};
-use chinwag_store::{MemoryStorage, Store, StoreExtension};
+use futures_util::future::try_join_all;
 
 use crate::trial::{Meter, Outcome, Trial, each, run_until};
 
@@ -25,6 +25,13 @@ impl Names {
     async fn insert(&self, keys: View<Insert>) -> Vec<Result<bool, NotHolder>> {
         let insert = |key: &str| self.0.with(key, |names| names.insert(key.into()));
         keys.0.iter().map(|key| insert(key)).collect()
+    }
+
+    #[method(name = "count", subscription)]
+    async fn count(&self, key: String, mut counts: Outgoing<u64>) -> Result<(), Status> {
+        let count = self.0.read(key, BTreeSet::len)?;
+        counts.send(&(count as u64)).await?;
+        std::future::pending().await
     }
 }
 
@@ -85,7 +92,7 @@ fn keep(leases: &Leases, slots: usize) -> Outcome<Shards> {
     Ok(leases.spread("names", slots.try_into()?)?.keep(async |_| Ok(BTreeSet::new()))?)
 }
 
-fn held(nodes: &[Node]) -> usize {
+pub(crate) fn held(nodes: &[Node]) -> usize {
     let counts = nodes.iter().filter_map(|node| node.stats().extension("chinwag_leases_held"));
     counts.sum::<u64>().try_into().expect("few slots")
 }
@@ -128,6 +135,25 @@ pub(crate) async fn call(trial: &Trial, world: &World) -> Outcome {
     Ok(meter.stop())
 }
 
+/// Each subscription gets one chunk, and then stays open for 5 s.
+pub(crate) async fn subscribe(trial: &Trial, world: &World) -> Outcome {
+    let cluster = Cluster::start(world, NODES, trial.size).await?;
+    let keys = trial.keys(trial.size);
+
+    let meter = Meter::start();
+    let opens = keys.into_iter().map(|key| {
+        let client = NamesClient(cluster.shards[0].slots().client(&key));
+        async move {
+            let mut subscription = client.count(key).await?;
+            subscription.next().await.ok_or("the subscription has ended")??;
+            Outcome::Ok(subscription)
+        }
+    });
+    let _subscriptions = try_join_all(opens).await?;
+    world.run_for(secs(5)).await;
+    Ok(meter.stop())
+}
+
 pub(crate) async fn batch(trial: &Trial, world: &World) -> Outcome {
     let cluster = Cluster::start(world, NODES, 64).await?;
     let keys = trial.keys(trial.size);
@@ -167,35 +193,5 @@ async fn leave(world: &World, slots: usize, keys: Vec<String>) -> Outcome {
     let cost = meter.stop();
 
     assert_eq!(cluster.insert(keys).await?, 0, "no name is lost");
-    Ok(cost)
-}
-
-/// Nearly every slot changes, and saves its checkpoint in the store.
-pub(crate) async fn save(trial: &Trial, world: &World) -> Outcome {
-    let slots = u32::try_from(trial.size)?;
-    let boot = move |node: Node| async move {
-        let store = StoreExtension::new(MemoryStorage::new()).replicas_at_least(3);
-        let store: Store = node.add_extension(store).await?;
-        let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
-        let counts = leases.spread("counts", slots)?;
-        Outcome::Ok((counts.keep_with_checkpoints(store.clone(), secs(1), async |_| Ok(0))?, store))
-    };
-    let (nodes, handles) = world.cluster_of(3, boot).await;
-    let handles: Vec<(Kept<u64>, Store)> = (0..3).filter_map(|host| handles.get(host)).collect();
-    world.run_for(secs(20)).await;
-    assert_eq!(held(&nodes), trial.size);
-    let keys = trial.keys(10 * trial.size);
-    let written = || handles.iter().map(|(_, store)| store.stats().written).sum::<u64>();
-    let written_before = written();
-
-    let meter = Meter::start();
-    for key in &keys {
-        let is_counted = handles.iter().any(|(kept, _)| kept.with(key, |sum| *sum += 1).is_ok());
-        assert!(is_counted, "each slot has a holder");
-    }
-    world.run_for(secs(2)).await;
-    let cost = meter.stop();
-
-    assert!(written() - written_before >= u64::from(slots) / 2, "the slots have saved");
     Ok(cost)
 }

@@ -7,6 +7,8 @@
 mod calls;
 mod cases;
 mod checker;
+mod checkpoints;
+mod guests;
 mod leases;
 mod members;
 mod raft;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use chinwag::Node;
-use chinwag_openraft::{RedbLog, Replicated, Settings, StateMachine};
+use chinwag::{Node, Status};
+use chinwag_openraft::{RedbLog, Replicated, Settings, StateMachine, Watcher};
 use chinwag_sim::{World, secs};
 use futures_util::future::try_join_all;
 
@@ -93,7 +93,46 @@ pub(crate) async fn write(trial: &Trial, world: &World) -> Outcome {
     Ok(meter.stop())
 }
 
+pub(crate) async fn read_at_once(trial: &Trial, world: &World) -> Outcome {
+    let nodes = start_nodes(world, 3).await;
+    let map = start_group(&nodes, Settings::default()).await?;
+
+    let meter = Meter::start();
+    let reads = (0..trial.size).map(|_| {
+        let map = map.clone();
+        nodes[0].runtime().spawn(async move { map.read(()).await })
+    });
+    for len in try_join_all(reads).await? {
+        assert_eq!(len?, 0);
+    }
+    Ok(meter.stop())
+}
+
+/// The method by which a watcher waits.
+#[derive(Clone, Copy)]
+enum Wait {
+    Next,
+    NextFresh,
+}
+
+impl Wait {
+    async fn on(self, watcher: &mut Watcher<Map>) -> Result<usize, Status> {
+        match self {
+            Self::Next => watcher.next(()).await,
+            Self::NextFresh => watcher.next_fresh(()).await,
+        }
+    }
+}
+
 pub(crate) async fn watch(trial: &Trial, world: &World) -> Outcome {
+    watch_writes(trial, world, Wait::Next).await
+}
+
+pub(crate) async fn watch_fresh(trial: &Trial, world: &World) -> Outcome {
+    watch_writes(trial, world, Wait::NextFresh).await
+}
+
+async fn watch_writes(trial: &Trial, world: &World, wait: Wait) -> Outcome {
     let nodes = start_nodes(world, 3).await;
     let map = start_group(&nodes, Settings::default()).await?;
     let keys = trial.numbers(10);
@@ -103,7 +142,7 @@ pub(crate) async fn watch(trial: &Trial, world: &World) -> Outcome {
         let mut watcher = map.watch();
         let len = keys.len();
         nodes[0].runtime().spawn(async move {
-            while watcher.next(()).await? < len {}
+            while wait.on(&mut watcher).await? < len {}
             Outcome::Ok(())
         })
     }));
@@ -151,9 +190,33 @@ pub(crate) async fn start_groups(trial: &Trial, world: &World) -> Outcome {
     Ok(meter.stop())
 }
 
+pub(crate) async fn leave(trial: &Trial, world: &World) -> Outcome {
+    let nodes = start_nodes(world, 3).await;
+    let shards = (0..).take(trial.size).map(|shard| Settings::default().shard(shard));
+    let _groups = try_join_all(shards.map(|settings| start_group(&nodes, settings))).await?;
+    world.run_for(secs(2)).await;
+
+    let meter = Meter::start();
+    nodes[0].leave().await?;
+    Ok(meter.stop())
+}
+
 async fn start_alone(node: &Node, path: &Path) -> Outcome<Replicated<Map>> {
     let map = Replicated::start(node, [1], RedbLog::open(path).await?, Map::default()).await?;
     Ok(map.timeout(PATIENCE))
+}
+
+pub(crate) async fn restart(trial: &Trial) -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let path = folder.path().join("log");
+    let node = start_node(1, None).await?;
+    let map = start_alone(&node, &path).await?;
+    fill(trial, &map).await?;
+
+    let meter = Meter::start();
+    map.stop().await;
+    assert_eq!(start_alone(&node, &path).await?.read(()).await?, trial.size);
+    Ok(meter.stop())
 }
 
 pub(crate) async fn back_up(trial: &Trial) -> Outcome {
