@@ -1,6 +1,6 @@
 //! Guests that have only a guest's certificate, in the simulator.
 
-use chinwag::{Guest, Node, Status, service};
+use chinwag::{Guest, Node, service};
 use chinwag_sim::World;
 use chinwag_tests::authority::Authority;
 use futures_util::future::try_join_all;
@@ -63,7 +63,7 @@ pub(crate) async fn call_at_once(trial: &Trial, world: &World) -> Outcome {
     let meter = Meter::start();
     let calls = trial.numbers(trial.size).into_iter().map(|count| {
         let client = ShopClient(guest.client(1));
-        guest.runtime().spawn(async move { Ok::<_, Status>(client.buy(count).await?) })
+        guest.runtime().spawn(async move { client.buy(count).await })
     });
     for bought in try_join_all(calls).await? {
         bought?;
