@@ -37,8 +37,8 @@ const CLOSED: [(&str, &str); 9] = [
     ("chinwag.registry", "attach, probe"),
     (
         "chinwag.store",
-        "agree, compare, confirm, fetch, keepers, list, purge, read, receipts, replicate, roots, \
-         scan",
+        "agree, compare, confirm, fetch, fetch_few, keepers, list, purge, read, receipts, \
+         replicate, roots, scan",
     ),
     ("chinwag.store.operator", "describe, forget, pending_hand_overs"),
     ("chinwag.topics", "attach, ended, probe"),
