@@ -151,8 +151,8 @@ fn forty_keyspaces_that_differ_take_five_round_trips() {
         let began = world.now();
         deployment.store(0).catch_up().await.expect("two are there");
         let took = world.now() - began;
-        // The forty commits take about half a round trip.
-        assert!(took < 6 * ROUND_TRIP, "{took:?}");
+        // The simulated disk takes under 4 ms for each of the forty commits.
+        assert!(took < 5 * ROUND_TRIP + 40 * millis(4), "{took:?}");
         assert_eq!(count_with_value(&deployment, 40, &"new".into()).await, 120);
     });
 }

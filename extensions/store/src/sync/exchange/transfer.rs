@@ -22,11 +22,11 @@ use chinwag::messages::{Message, Received};
 use chinwag::protocol::time::Instant;
 use chinwag::server::Handler;
 use chinwag::{Client, Code, NodeId, Status};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
 use crate::model::document::Document;
 use crate::model::key::Key;
-use crate::model::limits::{BATCH_MAX, EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX, FEW_MAX};
+use crate::model::limits::{EXCHANGE_IDLE_MAX, EXCHANGE_TIMEOUTS_MAX, FEW_MAX};
 use crate::model::range::{Range, hash_of};
 use crate::replica::disk::queue::Background;
 use crate::replica::wire::{
@@ -38,10 +38,6 @@ use crate::replica::{Failure, Replica};
 use crate::roster::summary::ReplicaSummary;
 use crate::sync::peers::{self, NOT_A_REPLICA};
 use crate::sync::service::StoreService;
-
-/// The most replies to `FetchFew` that are stored at once. They share a commit if the storage groups
-/// its writes. Otherwise a user's write waits for all of them.
-const SMALL_STORES_MAX: usize = 8;
 
 /// The error message for an exchange that has reached its deadline.
 pub(super) const TOO_LONG: &str = "the exchange took too long, and goes on with the next one";
@@ -74,10 +70,8 @@ pub(super) struct ExchangeClient<'a> {
     idle: AtomicUsize,
     /// The number of keyspaces that may use this client at once.
     keyspaces: usize,
-    /// The lock that a keyspace holds while it uses `Fetch`, or writes to a slow storage.
+    /// The lock that a keyspace holds while it uses `Fetch`, or stores a reply.
     fetching: Mutex<()>,
-    /// One permit for each of the `SMALL_STORES_MAX`.
-    small_stores: Semaphore,
     /// The sizing of the batches for the local storage, and of those for the peer's.
     fetches: Background<'a>,
     pushes: Background<'a>,
@@ -104,7 +98,6 @@ impl<'a> ExchangeClient<'a> {
             idle: 0.into(),
             keyspaces: 1,
             fetching: Mutex::new(()),
-            small_stores: Semaphore::new(SMALL_STORES_MAX),
             fetches,
             pushes,
         })
@@ -141,10 +134,8 @@ impl<'a> ExchangeClient<'a> {
         };
         let Some(fetched) = reply.as_ref() else { return Ok(false) };
 
-        let _permit = self.small_stores.acquire().await;
-        // Limited batches mean that the storage is slow, so users' writes must get in between.
-        let is_slow = self.fetches.batch_max() < BATCH_MAX;
-        let _alone = if is_slow { Some(self.fetching.lock().await) } else { None };
+        // A user's write would otherwise wait behind a commit of each keyspace.
+        let _alone = self.fetching.lock().await;
         self.store_reply(name, fetched, token).await?;
         Ok(true)
     }
