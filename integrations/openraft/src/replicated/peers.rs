@@ -66,14 +66,20 @@ impl Peers {
         client.call_method::<Probe>(&Cbor::new(())).await.map(owned)
     }
 
-    /// Sends a probe that fills a packet.
+    /// Sends a probe that fills a packet. It is sent twice, because a short write of the socket can
+    /// cut one into two packets that both pass.
     pub(crate) async fn large_probe(
         &self,
         id: u64,
         timeout: Duration,
     ) -> Result<ProbeAnswer, Status> {
         let client = self.client(id)?.urgent().header("raft padding", PADDING)?;
-        client.timeout(timeout).call_method::<Probe>(&Cbor::new(())).await.map(owned)
+        let client = client.timeout(timeout);
+        let question = Cbor::new(());
+        let probe = || client.call_method::<Probe>(&question);
+
+        let (first, second) = futures_lite::future::zip(probe(), probe()).await;
+        first.and(second).map(owned)
     }
 
     /// Returns whether one of these nodes is a live member in the local view of the cluster.
