@@ -34,7 +34,8 @@ impl Cluster {
             Outcome::Ok((slots.keep_with_checkpoints(store.clone(), interval, load)?, store))
         };
         let (nodes, handles) = world.cluster_of(3, boot).await;
-        let (texts, stores) = (0..3).filter_map(|host| handles.get(host)).unzip();
+        let of_each_host = (0..3).filter_map(|host| handles.get(host));
+        let (texts, stores) = of_each_host.unzip();
 
         world.run_for(secs(20)).await;
         assert_eq!(held(&nodes), slots);
