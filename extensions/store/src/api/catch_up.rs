@@ -28,8 +28,8 @@ impl Store {
     /// call. Local reads, such as [`Keyspace::scan`](crate::Keyspace::scan), then see them.
     ///
     /// The replica compares all its keyspaces with a majority of the voters, and copies what it
-    /// lacks. That takes one round trip if nothing differs, and about five for up to 64 busy
-    /// keyspaces of a thousand keys each. Each factor of 16 in their size adds one.
+    /// lacks. That takes one round trip if nothing differs, and about five for 40 busy keyspaces
+    /// of a thousand keys each. Larger keyspaces take more.
     ///
     /// A comparison that is already running could miss a write. So all calls that arrive meanwhile
     /// wait for it, and share the next one.

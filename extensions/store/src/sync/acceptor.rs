@@ -9,8 +9,8 @@
 //!
 //! So the acceptor adds a step to Paxos. It accepts a proposal only after it has *compared* itself
 //! with enough voters to form a majority: it has completed an anti-entropy exchange with each.
-//! Those exchanges must have begun after the *request* first arrived, which is the id that all of a
-//! proposer's ballots for one change share. A voter that is *gone*, that is, forgotten or emptied,
+//! All of a proposer's ballots for one change carry the id of one *request*. An exchange counts
+//! only if it began after that request first arrived. A voter that is *gone*, that is, forgotten or emptied,
 //! can never answer. So all voters that are not gone may together stand for a majority.
 //!
 //! The acceptor also gives no promise to a proposer that wants to remove another voter which is
