@@ -1,5 +1,5 @@
 //! Target `journal_open`: writes a store's file, changes its bytes, and opens it. The offsets are
-//! those of `journal/README.md`.
+//! those of `extensions/journal/README.md`.
 
 use std::ops::Range;
 

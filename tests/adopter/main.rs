@@ -80,7 +80,7 @@ fn the_pinned_versions_are_the_oldest_that_the_libraries_allow() {
         assert_eq!(version(include_str!("Cargo.toml"), name), required, "{name}");
     }
     for name in ["arc-swap", "rustls"] {
-        let required = version(include_str!("../../adapters/driver/Cargo.toml"), name);
+        let required = version(include_str!("../../driver/Cargo.toml"), name);
         assert_eq!(version(include_str!("Cargo.toml"), name), required, "{name}");
     }
 }

@@ -84,8 +84,8 @@ const STACK: &[&str] = &[
 pub(crate) const LAYERED: &[(&str, Option<&str>, &[&str])] = &[
     ("core/src", Some("rpc"), RPC),
     ("core/src", Some("stack"), STACK),
-    ("adapters/driver/src", None, DRIVER),
-    ("adapters/driver/src", Some("link"), LINK),
+    ("driver/src", None, DRIVER),
+    ("driver/src", Some("link"), LINK),
     ("extensions/store/src", None, STORE),
     ("sim/src", None, SIM),
     ("sim/lab/src", None, LAB),

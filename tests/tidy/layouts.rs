@@ -11,7 +11,7 @@ const FILES: [(&str, &str); 8] = [
     ("admin", "extensions/admin/src/service.layouts"),
     ("leases", "extensions/leases/src/service.layouts"),
     ("leases-operator", "extensions/leases/src/operator.layouts"),
-    ("raft", "integrations/openraft/src/replicated/service.layouts"),
+    ("raft", "extensions/raft/src/replicated/service.layouts"),
     ("registry", "extensions/share/src/registry/service.layouts"),
     ("store", "extensions/store/src/replica/wire.layouts"),
     ("store-operator", "extensions/store/src/api/operator.layouts"),

@@ -102,9 +102,7 @@ fn every_link_between_files_resolves() {
 #[test]
 fn extensions_use_nothing_hidden() {
     let mut files = Vec::new();
-    for folder in ["extensions", "integrations", "journal"] {
-        walk(&root().join(folder), &mut files, &[".rs"]);
-    }
+    walk(&root().join("extensions"), &mut files, &[".rs"]);
     assert!(files.len() > 100, "the sources were found: {}", files.len());
 
     let mut complaints = Vec::new();
@@ -122,7 +120,7 @@ fn extensions_use_nothing_hidden() {
 #[test]
 fn every_log_line_has_a_target() {
     let mut files = Vec::new();
-    walk(&root().join("adapters/driver/src"), &mut files, &[".rs"]);
+    walk(&root().join("driver/src"), &mut files, &[".rs"]);
     files.sort();
     let (mut complaints, mut count) = (Vec::new(), 0);
     for path in &files {

@@ -20,7 +20,7 @@ const LAYOUTS: [&str; 5] = [
     include_str!("../../../extensions/leases/src/service.layouts"),
     include_str!("../../../extensions/store/src/api/operator.layouts"),
     include_str!("../../../extensions/store/src/replica/wire.layouts"),
-    include_str!("../../../integrations/openraft/src/replicated/service.layouts"),
+    include_str!("../../../extensions/raft/src/replicated/service.layouts"),
 ];
 
 const REQUEST: u8 = 1;

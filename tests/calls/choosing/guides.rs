@@ -4,8 +4,8 @@ use super::batches::{Visits, touch, touch_all};
 use super::weighted::use_weights;
 use super::*;
 
-const SET_SELECTOR: &str = include_str!("../../../adapters/driver/src/node/handle.rs");
-const OWNERS: &str = include_str!("../../../adapters/driver/src/node/find.rs");
+const SET_SELECTOR: &str = include_str!("../../../driver/src/node/handle.rs");
+const OWNERS: &str = include_str!("../../../driver/src/node/find.rs");
 
 #[test]
 fn the_rustdoc_shows_the_tested_code() {

@@ -17,8 +17,8 @@ use self::tokens::{Account, AccountClient, Authenticate, SendToken};
 use self::write::{Put, Replica, write};
 use super::*;
 
-const FAN_OUT: &str = include_str!("../../../adapters/driver/src/call/fan_out.rs");
-const INTERCEPTOR: &str = include_str!("../../../adapters/driver/src/stats/interceptor.rs");
+const FAN_OUT: &str = include_str!("../../../driver/src/call/fan_out.rs");
+const INTERCEPTOR: &str = include_str!("../../../driver/src/stats/interceptor.rs");
 
 #[test]
 fn the_rustdoc_shows_the_tested_code() {

@@ -80,7 +80,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// [The crate's protocol][rules] has the thresholds, and the rules for overload, slow links, hung
 /// disks and snapshots that differ.
 ///
-/// [rules]: https://github.com/chinwag-rs/chinwag/blob/main/integrations/openraft/PROTOCOL.md
+/// [rules]: https://github.com/chinwag-rs/chinwag/blob/main/extensions/raft/PROTOCOL.md
 pub struct Replicated<S: StateMachine> {
     router: Arc<Router>,
     shards: Arc<Routers>,
