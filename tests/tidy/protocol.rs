@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use crate::{assert_none, read, root, walk};
 
 /// Each protocol, and the folders whose code cites it.
-const PROTOCOLS: [(&str, [&str; 2]); 2] = [
-    ("docs/protocol.md", ["core/src", "adapters"]),
-    ("extensions/store/PROTOCOL.md", ["extensions/store/src", "tests/store"]),
+const PROTOCOLS: [(&str, &[&str]); 2] = [
+    ("docs/protocol.md", &["core/src", "driver", "adapters"]),
+    ("extensions/store/PROTOCOL.md", &["extensions/store/src", "tests/store"]),
 ];
 
 /// The names of papers. A `§` right after one of them cites that paper, not the protocol.
