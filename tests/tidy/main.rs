@@ -169,7 +169,7 @@ fn the_tested_driver_is_the_program_of_the_guide_to_embedding() {
     let shown: String = blocks.filter_map(|rest| rest.split("```").next()).collect();
     assert!(shown.lines().count() <= 100, "a driver is short");
 
-    let folder = root().join("tests/examples/processes/guide_driver");
+    let folder = root().join("examples/tests/processes/guide_driver");
     let tested = read(&folder.join("driver.rs")) + &read(&folder.join("program.rs"));
     assert_eq!(shown.replace("\n\n", "\n"), tested.replace("\n\n", "\n"));
 }

@@ -1,6 +1,6 @@
 //! The example `agent` as a binary, whose path cargo gives to the tests.
 
-#[path = "../../../examples/agent/main.rs"]
+#[path = "../../agent/main.rs"]
 mod agent;
 
 fn main() -> std::process::ExitCode {

@@ -1,6 +1,6 @@
 //! The example `custom_driver` as a binary, whose path cargo gives to the tests.
 
-#[path = "../../../examples/custom_driver.rs"]
+#[path = "../../custom_driver.rs"]
 mod custom_driver;
 
 fn main() -> std::process::ExitCode {

@@ -1,6 +1,6 @@
 //! The example `kv` as a binary, whose path cargo gives to the tests.
 
-#[path = "../../../examples/kv/main.rs"]
+#[path = "../../kv/main.rs"]
 mod kv;
 
 fn main() -> std::process::ExitCode {

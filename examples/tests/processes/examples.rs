@@ -1,11 +1,11 @@
 //! The sources of the examples whose parts the tests call.
 #![allow(dead_code, reason = "the tests call no `main`")]
 
-#[path = "../../../examples/kv/demo.rs"]
+#[path = "../../kv/demo.rs"]
 pub(crate) mod kv;
-#[path = "../../../examples/leader_hint.rs"]
+#[path = "../../leader_hint.rs"]
 pub(crate) mod leader_hint;
-#[path = "../../../examples/quickstart/demo.rs"]
+#[path = "../../quickstart/demo.rs"]
 pub(crate) mod quickstart;
-#[path = "../../../examples/shards.rs"]
+#[path = "../../shards.rs"]
 pub(crate) mod shards;

@@ -15,7 +15,7 @@ use chinwag_tests::child::KillOnDrop;
 
 use crate::examples::shards::{Cache, ShardError};
 
-const SETTINGS: &str = include_str!("../../../examples/shards.toml");
+const SETTINGS: &str = include_str!("../../shards.toml");
 
 fn value_of(key: u32) -> Vec<u8> {
     key.to_le_bytes().repeat(10)

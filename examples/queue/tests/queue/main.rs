@@ -2,7 +2,7 @@
 
 #[cfg(target_os = "linux")]
 mod broken_hosts;
-#[path = "../../../examples/queue/src/cache.rs"]
+#[path = "../../src/cache.rs"]
 mod cache;
 mod chaos;
 mod files;

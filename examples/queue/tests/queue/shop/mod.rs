@@ -6,7 +6,7 @@
 mod cluster;
 mod stories;
 
-include!("../../../../examples/queue/shop/program.rs");
+include!("../../../shop/program.rs");
 
 mod chinwag_openraft {
     pub(super) use ::chinwag_openraft::{Replicated, StateMachine};
