@@ -2,13 +2,16 @@
 //! seat, pay, and buy it. A hold that is not bought expires, and that is a race.
 //!
 //! ```sh
-//! cargo run --example actor                    # on real sockets, where the race is rare
-//! cargo run --example actor -- simulate        # the simulator finds the race, and shrinks it
-//! cargo run --example actor -- simulate fixed  # with the missing check, all seeds pass
+//! # On real sockets, where the race is rare:
+//! cargo run --example actor --features sim
+//! # The simulator finds the race, and shrinks it:
+//! cargo run --example actor --features sim -- simulate
+//! # With the missing check, all seeds pass:
+//! cargo run --example actor --features sim -- simulate fixed
 //! ```
 //!
-//! In your own project, call `check` from a `#[test]`. `chinwag-sim` with its feature `tokio` is
-//! then a dev-dependency, and only tests need `--cfg tokio_unstable`: see `docs/simulation.md`.
+//! In your own project, call `check` from a `#[test]`. The feature `sim` then belongs into
+//! `[dev-dependencies]`, and only tests need `--cfg tokio_unstable`: see `docs/simulation.md`.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -16,8 +19,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chinwag::error::AddServiceError;
+use chinwag::sim::{World, check, millis, secs};
 use chinwag::{Node, Status, View, message, service};
-use chinwag_sim::{World, check, millis, secs};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, interval, sleep};
 
@@ -161,7 +164,7 @@ pub(crate) async fn on_real_sockets(version: Version) -> Result<Vec<u32>, Box<dy
     let mut nodes: Vec<Node> = Vec::new();
     for id in 1..=3 {
         let seeds = nodes.iter().map(|node| node.local_addr().to_string());
-        let builder = chinwag_tokio::Node::builder(id, "127.0.0.1:0".parse()?).seeds(seeds);
+        let builder = chinwag::tokio::Node::builder(id, "127.0.0.1:0".parse()?).seeds(seeds);
         let node = builder.start().await?;
         BoxOffice::open(&node, version)?;
         node.wait_for(|members| members.live() > nodes.len(), Duration::from_secs(30)).await?;

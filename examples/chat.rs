@@ -1,8 +1,8 @@
 //! A chat with rooms and presence. Start each person in a terminal:
 //!
 //! ```sh
-//! cargo run --example chat -- ada 127.0.0.1:7001
-//! cargo run --example chat -- bob 127.0.0.1:7002 127.0.0.1:7001
+//! cargo run --example chat --features share -- ada 127.0.0.1:7001
+//! cargo run --example chat --features share -- bob 127.0.0.1:7002 127.0.0.1:7001
 //! ```
 //!
 //! Type a line to say it, `/who`, or `/join ROOM`. Ctrl-D leaves.
@@ -13,8 +13,9 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chinwag_share::{Change, Item, RegistryExtension, TopicsExtension};
-use chinwag_tokio::{Node, message};
+use chinwag::message;
+use chinwag::share::{Change, Item, RegistryExtension, TopicsExtension};
+use chinwag::tokio::Node;
 use tokio::sync::mpsc::{Receiver, channel};
 use tracing_subscriber::filter::LevelFilter;
 

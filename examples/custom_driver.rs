@@ -1,6 +1,6 @@
 //! A driver for chinwag's core on mio. It serves the README's greeter, calls the greeter of each
-//! member that joins, and leaves when its stdin ends (ctrl-D). Encryption needs the crate `chinwag`
-//! with its feature `secure`. To join `quickstart --stay`, run this example with the arguments
+//! member that joins, and leaves when its stdin ends (ctrl-D). Encryption needs chinwag's feature
+//! `secure`. To join `quickstart --stay`, run this example with the arguments
 //! `4 127.0.0.1:7004 127.0.0.1:7001 --cluster demo --secret target/quickstart.key`.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
@@ -14,12 +14,12 @@ use chinwag::protocol::membership::{Dialed, Local};
 use chinwag::protocol::stack::{Call, Event, Output, PeerRequest, SocketId, Stack};
 use chinwag::protocol::time::{Instant, Now, WallTime};
 use chinwag::protocol::{clock::SharedHlc, endpoint::Endpoint, rpc, seal::Seal};
+use chinwag::rkyv::{self, rancor::BoxedError};
 use chinwag::secure::{Ring, Session, Tls};
 use chinwag::{Bytes, Code, Config, Member, NodeId, Secret, Status};
 use chinwag::{Timestamp, View, message, messages::call_fingerprint};
 use mio::net::{TcpListener, TcpStream, UdpSocket};
 use mio::{Events, Interest, Poll, Token, Waker};
-use rkyv::rancor::BoxedError;
 use serde_json::json;
 
 type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;

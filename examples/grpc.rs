@@ -12,7 +12,8 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chinwag_tokio::{Config, Member, Node};
+use chinwag::tokio::Node;
+use chinwag::{Config, Member};
 use tonic::transport::channel::Change;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server, Uri};

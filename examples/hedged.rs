@@ -10,10 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use chinwag_tokio::chinwag::Node;
-use chinwag_tokio::messages::Message;
-use chinwag_tokio::server::Role;
-use chinwag_tokio::{Code, Config, Context, NodeId, Service, Status, View, message, service};
+use chinwag::messages::Message;
+use chinwag::server::Role;
+use chinwag::{Code, Config, Context, Node, NodeId, Service, Status, View, message, service};
 
 /// The length of a replica's pause, similar to a garbage collection or a slow disk access.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -159,14 +158,14 @@ async fn run_story(
 }
 
 async fn cluster() -> Result<(Node, Vec<(Node, Replica)>), Box<dyn std::error::Error>> {
-    let client: Node = chinwag_tokio::Node::builder(1, "127.0.0.1:0".parse()?)
+    let client: Node = chinwag::tokio::Node::builder(1, "127.0.0.1:0".parse()?)
         .config(Config::local())
         .start()
         .await?
         .into();
     let mut replicas = Vec::new();
     for id in 2..=4 {
-        let node: Node = chinwag_tokio::Node::builder(id, "127.0.0.1:0".parse()?)
+        let node: Node = chinwag::tokio::Node::builder(id, "127.0.0.1:0".parse()?)
             .config(Config::local())
             .seeds([client.local_addr().to_string()])
             .start()
@@ -222,9 +221,9 @@ fn line(text: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{text}");
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "sim"))]
 mod tests {
-    use chinwag_sim::{World, check};
+    use chinwag::sim::{World, check};
 
     use super::*;
 
@@ -238,7 +237,7 @@ mod tests {
                 if node.id() != NodeId::new(1) {
                     node.add_service(replica.clone())?;
                 }
-                Ok::<_, chinwag_tokio::error::AddServiceError>(replica)
+                Ok::<_, chinwag::error::AddServiceError>(replica)
             };
             let (mut nodes, handles) = world.cluster_of(4, boot).await;
             let client = nodes.remove(0);

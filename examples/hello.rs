@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use chinwag_tokio::{Consistency, Node, Status, View, message, service};
+use chinwag::tokio::Node;
+use chinwag::{Consistency, Status, View, message, service};
 
 #[message(name = "hello", reply = String)]
 struct Hello {

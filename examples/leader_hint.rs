@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use chinwag::cluster::{Snapshot, WeakNode};
 use chinwag::error::MetadataError;
-use chinwag::{ClusterExtension, Event, Node, NodeId, Watch};
-use chinwag_tokio::{Config, Node as TokioNode};
+use chinwag::tokio::Node as TokioNode;
+use chinwag::{ClusterExtension, Config, Event, Node, NodeId, Watch};
 use futures_lite::future::or;
 use tokio::sync::watch;
 use tokio::time::timeout;

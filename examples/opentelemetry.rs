@@ -12,9 +12,10 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chinwag_tokio::protocol::rpc;
-use chinwag_tokio::server::{CallInfo, Interceptor, Role};
-use chinwag_tokio::{Code, Context, Node, Outgoing, Status, service};
+use chinwag::protocol::rpc;
+use chinwag::server::{CallInfo, Interceptor, Role};
+use chinwag::tokio::Node;
+use chinwag::{Code, Context, Outgoing, Status, service};
 use opentelemetry::baggage::BaggageExt as _;
 use opentelemetry::propagation::{Extractor, Injector, TextMapCompositePropagator};
 use opentelemetry::trace::{Status as SpanStatus, TraceContextExt as _, TracerProvider as _};

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::{error::Error, process::ExitCode, time::Duration};
 
+use chinwag::leases::{Kept, Lease, Leases, Slots};
 use chinwag::{Node, NodeRuntime, Status, View, message, service};
-use chinwag_leases::{Kept, Lease, Leases, Slots};
 
 /// Runs a job, and returns the number of its runs.
 #[message(name = "run", reply = u64)]
@@ -61,10 +61,10 @@ fn main() -> ExitCode {
 #[tokio::main]
 #[allow(clippy::print_stdout, reason = "an example speaks to its user")]
 async fn run_cluster() -> Result<(), Box<dyn Error>> {
-    let mut nodes: Vec<chinwag_tokio::Node> = Vec::new();
+    let mut nodes: Vec<chinwag::tokio::Node> = Vec::new();
     for id in 1..=3 {
         let seeds = nodes.iter().map(|node| node.local_addr().to_string());
-        let builder = chinwag_tokio::Node::builder(id, "127.0.0.1:0".parse()?).seeds(seeds);
+        let builder = chinwag::tokio::Node::builder(id, "127.0.0.1:0".parse()?).seeds(seeds);
         let node = builder.start().await?;
         start(&node, move |job, runs| println!("leader {id}: run {runs} of {job}")).await?;
         nodes.push(node);

@@ -17,12 +17,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use chinwag::admin::Admin;
 use chinwag::cluster::WeakNode;
 use chinwag::select::{Group, Picks};
-use chinwag::{Code, Context, Identity, Node, Outgoing, Status, View, message, service};
-use chinwag_admin::Admin;
+use chinwag::{Code, Context, Identity, Node, Outgoing, Secret, Status, View, message, service};
 use chinwag_examples::web::{self, Answer, answer};
-use chinwag_tokio::Secret;
 use clap::Parser;
 use futures_lite::future::or;
 use http_body_util::{BodyExt, Limited};
@@ -324,7 +323,7 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
         Seeds::List(list) => list,
         Seeds::Text(text) => vec![text], // the builder splits it
     };
-    let mut node = chinwag_tokio::Node::builder(id, listen).config(membership).seeds(seeds);
+    let mut node = chinwag::tokio::Node::builder(id, listen).config(membership).seeds(seeds);
     if let Some(file) = secret {
         node = node.secret(Secret::from_file(file)?);
     }

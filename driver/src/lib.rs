@@ -1,117 +1,7 @@
-//! chinwag turns Rust programs into a cluster. The nodes in these programs find each other, know
-//! which members are alive, share one causal clock, and call each other's services. There is no
-//! server to run and no coordinator.
+//! The driver: the part of chinwag that is asynchronous, and the same on every runtime. It runs the
+//! state machines of [`protocol`] on a [`Runtime`], and gives a program its [`Node`].
 //!
-//! A program adds one adapter, which re-exports this crate: `chinwag-tokio`, `chinwag-smol`,
-//! `chinwag-compio` or `chinwag-async-std`. A library of services or extensions depends on this
-//! crate alone, and then runs on every runtime, and in the simulator.
-//!
-//! ```rust
-//! use std::time::Duration;
-//!
-//! use chinwag_tokio::{Consistency, Node, Status, View, message, service};
-//!
-//! #[message(name = "hello", reply = String)]
-//! struct Hello { name: String }
-//!
-//! struct Greeter;
-//!
-//! #[service(name = "greeter")]
-//! impl Greeter {
-//!     async fn hello(&self, hello: View<Hello>) -> Result<String, Status> {
-//!         Ok(format!("Hello, {}!", hello.name)) // read in place, not copied
-//!     }
-//! }
-//!
-//! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     // Two nodes in one program. Usually each is in a program, and on a host, of its own.
-//!     let one = Node::builder(1, "127.0.0.1:0".parse()?).cluster("demo").start().await?;
-//!     one.add_service(Greeter)?;
-//!     let two = Node::builder(2, "127.0.0.1:0".parse()?)
-//!         .cluster("demo")
-//!         .seeds([one.local_addr().to_string()])
-//!         .start() // binds a port; joins in the background
-//!         .await?;
-//!
-//!     two.wait_for(|view| view.live() >= 2, Duration::from_secs(10)).await?;
-//!     let peer = two.select(Consistency::One)?[0];
-//!     let reply = GreeterClient(two.client(peer)).hello(&Hello { name: "Ada".into() }).await?;
-//!     assert_eq!(*reply, *"Hello, Ada!");
-//!     println!("node {peer} says: {}", *reply);
-//!
-//!     two.leave().await?;
-//!     one.leave().await?;
-//!     Ok(())
-//! }
-//! ```
-//!
-//! # Where to look
-//!
-//! | for | see |
-//! |---|---|
-//! | the start of a node, and its settings | [`Node::builder`], [`Builder`], [`Config`], [`error::StartError`] |
-//! | who is in the cluster | [`Node::members`], [`Node::watch`], [`Node::wait_for`], [`Event`] |
-//! | readiness, and the leave | [`Node::run`], [`Node::spawn_critical`], [`Node::http_response`], [`Node::ready`], [`Node::leave`], [`Node::work_guard`] |
-//! | seeds | [`Builder::seeds`], [`cluster::SeedProvider`], [`Node::add_seed`], [`Node::remove_seed`] |
-//! | services | [`#[service]`](service), [`#[message]`](macro@message), [`Node::add_service`], [`Context`], [`View`] |
-//! | caches and relays that do not encode again | [`View::of`], [`View::detach`], [`ByView`] |
-//! | services without macros | [`server`], [`messages::Message`] |
-//! | messages that change, and other formats | [`messages::Layouts`], [`messages::check_layouts`], [`codec`], [the guide][messages] |
-//! | calls | [`Node::client`], [`Node::balanced`], [`Node::fan_out`], [`Status`], [`Code`] |
-//! | the choice of members | [`Node::select`], [`Consistency`], [`Node::group`], [`select::NodeSelector`] |
-//! | who owns a key | [`Balanced::by_key`], [`Node::owners`], [the guide][owners] |
-//! | calls without being a member | [`Guest`], [`cluster::GuestBuilder`], [`server::Caller::is_guest`] |
-//! | timestamps | [`Node::clock`], [`Clock`], [`cluster::Stamp`], [the guide][clock] |
-//! | extensions | [`ClusterExtension`], [`Node::add_extension`], [`cluster::WeakNode`], [`Node::counter`], [`body`], [`extension`] |
-//! | counters, and metrics for Prometheus | [`Node::stats`], [`monitoring::Stats`], [`monitoring::Metric`], [`Node::connections`] |
-//! | encryption | [`Builder::secret`], [`Secret`], [`Node::security`], [the guide][security] |
-//! | time, tasks and randomness for libraries | [`NodeRuntime`], [`Node::current`] |
-//! | places for the simulator to count, and to aim faults at | [`point`], [`plain_point`] |
-//! | a runtime of your own | [`Runtime`], [`runtime`] |
-//! | a driver of your own | [`protocol`], [`secure`] |
-//!
-//! The guides are in the repository's `docs/`:
-//!
-//! - to learn: [the tutorial][tutorial], [concepts], [porting];
-//! - to build: [membership], [services and calls][rpc], [streams], [calls by key][owners],
-//!   [the store][store], [Raft][raft], [leases], [the registry and topics][share], [extensions],
-//!   [embedding the core][embedding], [testing under faults][simulation];
-//! - to operate: [running nodes][operations], [what error messages mean][troubleshooting].
-//!
-//! [tutorial]: https://github.com/chinwag-rs/chinwag/blob/main/docs/tutorial.md
-//! [concepts]: https://github.com/chinwag-rs/chinwag/blob/main/docs/concepts.md
-//! [streams]: https://github.com/chinwag-rs/chinwag/blob/main/docs/streams.md
-//! [store]: https://github.com/chinwag-rs/chinwag/blob/main/docs/store.md
-//! [raft]: https://github.com/chinwag-rs/chinwag/blob/main/docs/raft.md
-//! [leases]: https://github.com/chinwag-rs/chinwag/blob/main/docs/leases.md
-//! [share]: https://github.com/chinwag-rs/chinwag/blob/main/docs/registry-and-topics.md
-//! [embedding]: https://github.com/chinwag-rs/chinwag/blob/main/docs/embedding.md
-//! [security]: https://github.com/chinwag-rs/chinwag/blob/main/docs/security.md
-//! [clock]: https://github.com/chinwag-rs/chinwag/blob/main/docs/clock.md
-//! [membership]: https://github.com/chinwag-rs/chinwag/blob/main/docs/membership.md
-//! [messages]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
-//! [rpc]: https://github.com/chinwag-rs/chinwag/blob/main/docs/rpc.md
-//! [operations]: https://github.com/chinwag-rs/chinwag/blob/main/docs/operations.md
-//! [troubleshooting]: https://github.com/chinwag-rs/chinwag/blob/main/docs/troubleshooting.md
-//! [owners]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
-//! [extensions]: https://github.com/chinwag-rs/chinwag/blob/main/docs/extensions.md
-//! [simulation]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
-//! [porting]: https://github.com/chinwag-rs/chinwag/blob/main/docs/porting.md
-//!
-//! The feature `secure` enables encryption ([`Builder::secret`]), and `macros` enables `#[message]`
-//! and `#[service]`. The adapters have both on by default. `json`, `cbor` and `prost` add [bodies
-//! in those formats](codec), and `tower` makes a client a `tower::Service`. `uuid` lets a message
-//! hold a `Uuid`; [`with`] has wrappers for other foreign types. `serde` reads and writes
-//! [`Config`] and [`protocol::rpc::Config`], and writes [`monitoring::Stats`], [`Member`],
-//! [`Event`] and [`cluster::Snapshot`]. `metrics` reports statistics to the crate of that name.
-//! `http` adds a server for health checks and metrics. `fuzzing` is for chinwag's own fuzz targets
-//! and benches. The crate needs Rust 1.100 or newer.
-//!
-//! This crate provides no consensus, so both sides of a partition keep running. A node writes only
-//! the files that you name with `member_file` and `keyring_file`.
-//!
-//! # How it is built
+//! Depend on the crate `chinwag`, which re-exports all of this crate and has the overview.
 //!
 //! ```text
 //!            your services, clients, extensions
@@ -124,9 +14,6 @@
 //!        |                                                   |
 //!        +------------------- dyn Runtime -------------------+
 //! ```
-//!
-//! This crate is the part of chinwag that is asynchronous and the same on every runtime. The
-//! protocol is in [`protocol`]; a runtime is behind [`runtime::Runtime`].
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

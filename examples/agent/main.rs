@@ -5,8 +5,8 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use chinwag::admin::Admin;
 use chinwag::{Node, Runtime};
-use chinwag_admin::Admin;
 use chinwag_agent::agent::args::Args;
 use chinwag_agent::agent::{self, Echo, Greeter, Started};
 

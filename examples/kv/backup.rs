@@ -6,7 +6,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use blocking::{Unblock, unblock};
-use chinwag_store::{Consistency, Store};
+use chinwag::Consistency;
+use chinwag::store::Store;
 use tempfile::NamedTempFile;
 
 type Failure = Box<dyn Error + Send + Sync>;

@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::sync::{Mutex, PoisonError};
 
 use chinwag::Consistency;
+use chinwag::store::{IsKept, Keyspace, ReplicaState, Store, WriteError, Written, limits};
 use chinwag_agent::agent::commands::{failure, level};
-use chinwag_store::{IsKept, Keyspace, ReplicaState, Store, WriteError, Written, limits};
 use serde_json::{Value, json};
 
 use super::backup;

@@ -1,5 +1,6 @@
 //! One node of a replicated store: the example `agent` with the store extension.
-//! `cargo run --example kv -- --demo` runs three of them, through `kill -9` of one and of all,
+//! `cargo run --example kv --features store -- --demo` runs three of them, through `kill -9` of one
+//! and of all,
 //! and then restores them from a backup.
 //!
 //! ```text
@@ -42,13 +43,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use chinwag::admin::Admin;
+use chinwag::store::{MemoryStorage, RedbError, RedbStorage, Storage, Store, StoreExtension};
 use chinwag::{Node, Runtime};
-use chinwag_admin::Admin;
 use chinwag_agent::agent::args::Args;
 use chinwag_agent::agent::output::Output;
 use chinwag_agent::agent::{self, Echo, Greeter, Started};
 use chinwag_agent::process::Program;
-use chinwag_store::{MemoryStorage, RedbError, RedbStorage, Storage, Store, StoreExtension};
 use serde_json::json;
 
 use args::Mode;

@@ -11,8 +11,8 @@ mod demo;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use chinwag::admin::Admin;
 use chinwag::{Node, Runtime};
-use chinwag_admin::Admin;
 use chinwag_agent::agent::args::Args;
 use chinwag_agent::agent::{self, Echo, Greeter, Started};
 use chinwag_agent::process::Program;

@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_channel::Receiver;
+use chinwag::conformance::counted::Counted;
+use chinwag::conformance::probe::{Echo, Probe};
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::Instant;
 use chinwag::{Config, Node, NodeId, Runtime};
-use chinwag_conformance::counted::Counted;
-use chinwag_conformance::probe::{Echo, Probe};
 use futures_lite::future::or;
 
 use super::gauges::Sample;
@@ -160,7 +160,7 @@ impl Stage {
     }
 
     async fn sleep(&self, time: Duration) {
-        chinwag_conformance::tools::sleep_until(&*self.runtime, self.runtime.now().mono + time)
+        chinwag::conformance::tools::sleep_until(&*self.runtime, self.runtime.now().mono + time)
             .await;
     }
 }

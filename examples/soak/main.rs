@@ -2,7 +2,8 @@
 //! and are dropped or leave. Resource usage is measured after each round.
 //!
 //! ```text
-//! cargo run --release --example soak -- --minutes M [--runtime tokio|smol|async-std] [--seed N]
+//! cargo run --release --example soak --features conformance -- --minutes M \
+//!     [--runtime tokio|smol|async-std] [--seed N]
 //! ```
 //!
 //! A round is five seconds of churn under load. Node 1 runs all the time. The others run for up to

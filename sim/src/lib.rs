@@ -1,6 +1,5 @@
-//! [The guide]: guide
-//!
-#![doc = include_str!("../README.md")]
+// The crate `chinwag` runs the README's program.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 //!
 //! # A map of `World`
 //!
@@ -23,29 +22,16 @@
 #![deny(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-/// The guide to the simulator: how to test services, which faults exist, and how it works.
-///
-/// [The reference]: https://github.com/chinwag-rs/chinwag/blob/main/sim/REFERENCE.md
-///
-#[cfg_attr(any(runs_tokio, not(doctest)), doc = include_str!("../docs/simulation.md"))]
-///
-/// # The layers
-///
-/// A layer imports only those below it. Users need `check`, `disk`, `fault`, `history` and `net`;
-/// the others are private.
-///
-/// ```text
-///   check           the test harness for users' own services
-///   disk, history   simulated disks; the linearizability checker
-///   net             simulated TCP for tokio code
-///   node            the real driver, on virtual time and sockets
-///   checker         the oracles (invariant checks)
-///   network         addresses, and the loss, delay and damage of payloads
-///   fault           fault plans, either drawn from a seed or written explicitly
-///   base            random choices, clocks, the event queue, traces, shrinking
-/// ```
-pub mod guide {}
-
+// A layer imports only those below it:
+//
+//   check           the test harness for users' own services
+//   disk, history   simulated disks; the linearizability checker
+//   net             simulated TCP for tokio code
+//   node            the real driver, on virtual time and sockets
+//   checker         the oracles (invariant checks)
+//   network         addresses, and the loss, delay and damage of payloads
+//   fault           fault plans, either drawn from a seed or written explicitly
+//   base            random choices, clocks, the event queue, traces, shrinking
 pub mod check;
 pub mod disk;
 pub mod fault;
@@ -67,3 +53,18 @@ pub use check::{
 /// The `chinwag` library, re-exported so that a test needs only this one dependency.
 pub use chinwag;
 pub use fault::{Chaos, FaultKind};
+
+/// Keeps the items only if the simulator can run tokio. The manual's doc tests need it.
+#[cfg(runs_tokio)]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __if_tokio_runs {
+    ($($items:tt)*) => { $($items)* };
+}
+
+#[cfg(not(runs_tokio))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __if_tokio_runs {
+    ($($items:tt)*) => {};
+}

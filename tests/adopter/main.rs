@@ -5,8 +5,9 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chinwag_tokio::error::StartError;
-use chinwag_tokio::{Node, Secret, service};
+use chinwag::error::StartError;
+use chinwag::tokio::Node;
+use chinwag::{Secret, service};
 
 const GUIDE: &str = include_str!("../../docs/troubleshooting.md");
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -75,8 +76,10 @@ fn the_pinned_versions_are_the_oldest_that_the_libraries_allow() {
         let version = line.and_then(|line| line.split('"').nth(1)).expect("it is a dependency");
         version.trim_start_matches('=').trim_end_matches(".0")
     };
+    let root = include_str!("../../Cargo.toml");
+    let (_, shared) = root.split_once("[workspace.dependencies]").expect("it has that table");
     for name in ["bytes", "prost", "serde", "tokio", "tracing"] {
-        let required = version(include_str!("../../Cargo.toml"), name);
+        let required = version(shared, name);
         assert_eq!(version(include_str!("Cargo.toml"), name), required, "{name}");
     }
     for name in ["arc-swap", "rustls"] {

@@ -117,27 +117,6 @@ pub(crate) fn fault(
     None
 }
 
-/// Returns a message for each link in `guide` that would break on docs.rs, where relative files do
-/// not exist. Such a link must be reference-style, and the crate docs `including` must define its
-/// label as a URL. That definition comes first, so it overrides the guide's.
-pub(crate) fn stranded(name: &str, guide: &str, including: &str) -> Vec<String> {
-    let mut complaints = Vec::new();
-    for (line, target) in links(guide) {
-        if target.contains("://") || target.starts_with('#') {
-            continue;
-        }
-        let text = guide.lines().nth(line - 1).unwrap_or_default();
-        let label = text.strip_prefix('[').and_then(|text| text.split_once("]: "));
-        let is_defined = label.is_some_and(|(label, _)| {
-            including.lines().any(|line| line.starts_with(&format!("[{label}]: https://")))
-        });
-        if !is_defined {
-            complaints.push(format!("{name}:{line}: {target}: no such page on docs.rs"));
-        }
-    }
-    complaints
-}
-
 /// Returns `path` with `.` and `..` resolved.
 fn normal(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
@@ -164,14 +143,6 @@ fn links_are_read_outside_of_code_alone() {
 fn headings_are_named_as_on_the_web() {
     let text = "# From datacake\n## What `x` is, and isn't\n```sh\n# not one\n```\n#not\n";
     assert_eq!(anchors(text), ["from-datacake", "what-x-is-and-isnt"]);
-}
-
-#[test]
-fn a_link_that_docs_rs_does_not_have_is_found() {
-    let guide = "see [a.md] and [b.md], [here](#top), [b](b.md)\n[a.md]: a.md\n[b.md]: b.md\n";
-    let complaints = stranded("g.md", guide, "Text.\n[a.md]: https://e.org/a.md");
-    let expected = [1, 3].map(|line| format!("g.md:{line}: b.md: no such page on docs.rs"));
-    assert_eq!(complaints, expected);
 }
 
 #[test]

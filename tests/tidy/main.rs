@@ -64,12 +64,6 @@ fn imports_run_down_the_layers() {
     }
 }
 
-/// Returns the folder of the crate that includes `name`, if that file is a crate's copy of a guide.
-fn including_crate(name: &Path) -> Option<&Path> {
-    let folder = name.parent().filter(|folder| folder.ends_with("docs"))?;
-    folder.parent().filter(|home| home.components().next().is_some())
-}
-
 #[test]
 fn every_link_between_files_resolves() {
     let mut files = Vec::new();
@@ -80,11 +74,6 @@ fn every_link_between_files_resolves() {
     let (mut complaints, mut count) = (Vec::new(), 0);
     for path in &files {
         let name = path.strip_prefix(root()).expect("walked from the root");
-        if let Some(home) = including_crate(name) {
-            let docs = links::docs(&read(&root().join(home).join("src/lib.rs")));
-            complaints.extend(links::stranded(&name.display().to_string(), &read(path), &docs));
-            continue;
-        }
         let is_markdown = path.extension().is_some_and(|extension| extension == "md");
         let text = if is_markdown { read(path) } else { links::docs(&read(path)) };
         for (line, target) in links::links(&text) {
@@ -144,6 +133,22 @@ fn packages_have_current_copies() {
     assert!(manifests.len() > 10, "the packages were found: {manifests:?}");
     let homes = manifests.iter().filter_map(|manifest| manifest.parent());
     assert_none(&homes.flat_map(copies::stale).collect::<Vec<_>>());
+}
+
+#[test]
+fn each_page_with_a_program_is_a_doc_test() {
+    // Other tests build the programs of these pages, which span several files.
+    let tested_elsewhere = ["fuzzing.md", "tutorial.md"];
+    let listed = read(&root().join("src/manual.rs"));
+    let mut pages = Vec::new();
+    walk(&root().join("docs"), &mut pages, &[".md"]);
+    pages.retain(|page| !tested_elsewhere.iter().any(|name| page.ends_with(name)));
+    pages.retain(|page| read(page).replace("```rust,ignore", "").contains("```rust"));
+    assert!(pages.len() > 10, "the pages were found: {pages:?}");
+
+    let names = pages.iter().filter_map(|page| page.file_name()?.to_str());
+    let missing = names.filter(|name| !listed.contains(&format!("\"docs/{name}\"")));
+    assert_none(&Vec::from_iter(missing.map(|name| format!("src/manual.rs lacks {name}"))));
 }
 
 #[test]

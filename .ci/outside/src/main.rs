@@ -4,11 +4,10 @@
 use std::error::Error;
 use std::time::Duration;
 
-use chinwag_store::{MemoryStorage, StoreExtension};
-use chinwag_tokio::chinwag::Node;
-use chinwag_tokio::messages::{Layouts, Message};
-use chinwag_tokio::server::{Handler, Methods};
-use chinwag_tokio::{Config, Consistency, Context, Service, Status, View, rkyv};
+use chinwag::messages::{Layouts, Message};
+use chinwag::server::{Handler, Methods};
+use chinwag::store::{MemoryStorage, StoreExtension};
+use chinwag::{Config, Consistency, Context, Node, Service, Status, View, rkyv};
 
 #[derive(rkyv::Archive, rkyv::Serialize)]
 #[rkyv(crate = rkyv)]
@@ -90,8 +89,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 mod tests {
     use std::sync::Arc;
 
-    use chinwag_conformance::{Host, Story};
-    use chinwag_sim::{check, secs};
+    use chinwag::conformance::{Host, Story};
+    use chinwag::sim::{check, secs};
 
     use super::{Greeter, Hello};
 
@@ -113,13 +112,13 @@ mod tests {
     fn a_runtime_passes_a_case_of_the_suite() {
         struct OnSmol;
         impl Host for OnSmol {
-            fn runtime(&self) -> Arc<dyn chinwag_smol::Runtime> {
-                Arc::new(chinwag_smol::Smol::new())
+            fn runtime(&self) -> Arc<dyn chinwag::Runtime> {
+                Arc::new(chinwag::smol::Smol::new())
             }
             fn block_on(&self, story: Story<'_>) {
                 smol::block_on(story);
             }
         }
-        smol::block_on(chinwag_conformance::timers::a_deadline_in_the_past_has_come(&OnSmol));
+        smol::block_on(chinwag::conformance::timers::a_deadline_in_the_past_has_come(&OnSmol));
     }
 }

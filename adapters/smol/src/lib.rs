@@ -10,16 +10,6 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-/// The program of the guide to runtimes, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/runtimes.md")]
-struct RuntimesGuide;
-
-/// The conformance test of the guide to embedding, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/embedding.md")]
-struct EmbeddingGuide;
-
 mod adapter;
 
 pub use adapter::Smol;

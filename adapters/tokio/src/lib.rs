@@ -5,78 +5,9 @@
 //! [`Node`] is where everything begins, and [`Builder`] has its settings. [`#[service]`](service)
 //! defines a service and its client, and [`#[message]`](message) a message. [`Client`],
 //! [`Balanced`] and [`client::FanOut`] make calls, which fail with a [`Status`]; [`Consistency`]
-//! chooses members; [`Clock`] gives timestamps; [`Watch`] has the events. [`guide`] shows how
-//! services are written, called and tested, [`guide::streams`] covers streams, and [`chinwag`] has
-//! the whole map.
+//! chooses members; [`Clock`] gives timestamps; [`Watch`] has the events.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-
-/// The main README's example, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../README.md")]
-struct Readme;
-
-/// The examples of the guide to membership, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/membership.md")]
-struct MembershipGuide;
-
-/// The program of the guide to calls by key, compiled.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/owners.md")]
-struct OwnersGuide;
-
-/// The programs of the guide to the clock.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/clock.md")]
-struct ClockGuide;
-
-/// The program of the guide to data centres.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/data-centres.md")]
-struct DataCentres;
-
-/// The program of the guide to porting, compiled.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/porting.md")]
-struct Porting;
-
-/// The program that joins the quickstart, compiled.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/examples.md")]
-struct Examples;
-
-/// The examples of the guide to encryption, compiled.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/security.md")]
-struct SecurityGuide;
-
-/// The example of the guide to extensions, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/extensions.md")]
-struct ExtensionsGuide;
-
-/// How services are written, called and tested.
-///
-/// [calls by key]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
-/// [groups]: https://github.com/chinwag-rs/chinwag/blob/main/docs/membership.md#groups
-/// [messages]: https://github.com/chinwag-rs/chinwag/blob/main/docs/messages.md
-/// [one connection]: https://github.com/chinwag-rs/chinwag/blob/main/docs/protocol.md
-/// [streams]: https://github.com/chinwag-rs/chinwag/blob/main/docs/streams.md
-/// [testing a service]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
-/// [the store]: https://github.com/chinwag-rs/chinwag/blob/main/docs/store.md
-#[doc = include_str!("../docs/rpc.md")]
-pub mod guide {
-    /// How streams, subscriptions, files and raw bytes are sent.
-    ///
-    /// [call]: https://github.com/chinwag-rs/chinwag/blob/main/docs/rpc.md
-    /// [calls by key]: https://github.com/chinwag-rs/chinwag/blob/main/docs/owners.md
-    /// [larger buffers]: https://github.com/chinwag-rs/chinwag/blob/main/docs/data-centres.md#what-distance-costs
-    #[doc = include_str!("../docs/streams.md")]
-    #[doc = ""]
-    #[doc = include_str!("files.md")]
-    pub mod streams {}
-}
 
 mod adapter;
 #[cfg(feature = "signal")]

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use chinwag::Runtime;
-use chinwag_tokio::Tokio;
+use chinwag::tokio::Tokio;
 use clap::ValueEnum;
 
 /// A runtime by its name on the command line.
@@ -51,11 +51,11 @@ impl Kind {
             // smol and async-std have their own threads, so any `block_on` works here.
             #[cfg(feature = "smol")]
             Self::Smol => {
-                Ok(futures_lite::future::block_on(main(Arc::new(chinwag_smol::Smol::new()))))
+                Ok(futures_lite::future::block_on(main(Arc::new(chinwag::smol::Smol::new()))))
             }
             #[cfg(feature = "async-std")]
             Self::AsyncStd => Ok(futures_lite::future::block_on(main(Arc::new(
-                chinwag_async_std::AsyncStd::new(),
+                chinwag::async_std::AsyncStd::new(),
             )))),
             #[cfg(not(all(feature = "smol", feature = "async-std")))]
             _ => {

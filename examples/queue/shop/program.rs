@@ -1,9 +1,10 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
-use chinwag_leases::{Lease, Leases, Slots};
-use chinwag_openraft::{RedbLog, Replicated, StateMachine};
-use chinwag_store::{Keyspace, RedbStorage, StoreExtension};
-use chinwag_tokio::{Consistency, Node, NodeRuntime, Secret, Status, service, stop_signal_or_exit};
+use chinwag::leases::{Lease, Leases, Slots};
+use chinwag::raft::{RedbLog, Replicated, StateMachine};
+use chinwag::store::{Keyspace, RedbStorage, StoreExtension};
+use chinwag::tokio::{Node, stop_signal_or_exit};
+use chinwag::{Consistency, NodeRuntime, Secret, Status, service};
 use tracing_subscriber::{filter::Targets, prelude::*};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -25,7 +26,7 @@ async fn serve(args: Args) -> Result<(), Error> {
     let node = builder.secret(Secret::from_file(args.secret)?).start().await?;
     let set_up = async {
         node.serve_http(args.http).await?; // first, so that `/live` answers while the files open
-        node.add_extension(chinwag_admin::Admin::default()).await?;
+        node.add_extension(chinwag::admin::Admin::default()).await?;
 
         let log = RedbLog::open(args.data.join("orders")).await?;
         let orders = Replicated::start(&node, VOTERS, log, Orders::default()).await?;

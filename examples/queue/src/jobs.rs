@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chinwag_openraft::StateMachine;
+use chinwag::raft::StateMachine;
 use serde::{Deserialize, Serialize};
 
 /// Every job by its id. A real queue would forget old jobs that are done.

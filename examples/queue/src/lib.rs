@@ -9,11 +9,11 @@ mod start;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::leases::{Lease, Leases, Slots};
+use chinwag::raft::{RedbLog, Replicated};
+use chinwag::share::{Registry, RegistryExtension, Topics, TopicsExtension};
+use chinwag::store::{Keyspace, Storage, Store, StoreExtension};
 use chinwag::{Code, Consistency, Node, NodeRuntime, Status, service};
-use chinwag_leases::{Lease, Leases, Slots};
-use chinwag_openraft::{RedbLog, Replicated};
-use chinwag_share::{Registry, RegistryExtension, Topics, TopicsExtension};
-use chinwag_store::{Keyspace, Storage, Store, StoreExtension};
 use futures_lite::future::{Boxed, or};
 
 use crate::cache::LimitCache;

@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use chinwag_openraft::RedbLog;
-use chinwag_store::RedbStorage;
-use chinwag_tokio::{Secret, stop_signal_or_exit};
+use chinwag::Secret;
+use chinwag::raft::RedbLog;
+use chinwag::store::RedbStorage;
+use chinwag::tokio::stop_signal_or_exit;
 use clap::Parser;
 use queue::{Error, NodeSettings, Queue};
 use tracing_subscriber::filter::{ParseError, Targets};

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use chinwag_admin::Admin;
-use chinwag_openraft::Replicated;
-use chinwag_tokio::{Node, Secret};
+use chinwag::Secret;
+use chinwag::admin::Admin;
+use chinwag::raft::Replicated;
+use chinwag::tokio::Node;
 
 use crate::Error;
 use crate::jobs::Jobs;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use chinwag_openraft::Replicated;
-use chinwag_tokio::{Code, Context, Status, service};
+use chinwag::raft::Replicated;
+use chinwag::{Code, Context, Status, service};
 use raft_kv::Kv;
 
 /// The replicas of one node that have a file, with that file, by their shards.

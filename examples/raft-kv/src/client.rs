@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use chinwag::error::ConnectError;
 use chinwag::protocol::id::fnv1a;
 use chinwag::protocol::rng::mix;
-use chinwag_openraft::Replicated;
-use chinwag_tokio::Guest;
-use chinwag_tokio::error::ConnectError;
+use chinwag::raft::Replicated;
+use chinwag::tokio::Guest;
 use raft_kv::Kv;
 use tokio::time::Instant;
 

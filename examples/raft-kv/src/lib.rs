@@ -1,4 +1,4 @@
-//! A linearizable key/value service on `chinwag-openraft` (`docs/raft.md`): its state machine.
+//! A linearizable key/value service on Raft (`docs/raft.md`): its state machine.
 //!
 //! To try moving a shard (`docs/raft-operations.md`), run this example with `--shards 16`. To
 //! change a shard's voters from the command line, run `chinwag raft` with the cluster name
@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use chinwag_openraft::StateMachine;
+use chinwag::raft::StateMachine;
 use serde::{Deserialize, Serialize};
 
 /// The map that every replica holds.

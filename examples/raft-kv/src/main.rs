@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chinwag_openraft::Replicated;
+use chinwag::raft::Replicated;
 use clap::Parser;
 use raft_kv::{Command, Kv};
 use tracing_subscriber::filter::Targets;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use chinwag_openraft::Replicated;
+use chinwag::raft::Replicated;
 use raft_kv::Kv;
 use tokio::task::JoinSet;
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use chinwag::codec::CborCodec;
 use chinwag::messages::Codec;
-use chinwag_openraft::RedbLog;
-use chinwag_openraft::bridge::{self, Machine};
-use chinwag_openraft::openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
-use chinwag_openraft::openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, VoteOf};
+use chinwag::raft::RedbLog;
+use chinwag::raft::bridge::{self, Machine};
+use chinwag::raft::openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
+use chinwag::raft::openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, VoteOf};
 use raft_kv::Kv;
 use serde::{Deserialize, Serialize};
 

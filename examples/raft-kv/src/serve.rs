@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
-use chinwag_admin::Admin;
-use chinwag_openraft::{LogFault, RedbLog, Replicated, Settings, StateMachine as _};
-use chinwag_tokio::{Config, Node, stop_signal};
+use chinwag::Config;
+use chinwag::admin::Admin;
+use chinwag::raft::{LogFault, RedbLog, Replicated, Settings, StateMachine as _};
+use chinwag::tokio::{Node, stop_signal};
 use futures_util::future::join_all;
 use raft_kv::Kv;
 

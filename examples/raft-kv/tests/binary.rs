@@ -6,19 +6,19 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use chinwag::admin::Administration;
+use chinwag::admin::wire::GetStatus;
 use chinwag::codec::CborCodec;
 use chinwag::messages::Codec;
-use chinwag_admin::Administration;
-use chinwag_admin::wire::GetStatus;
+use chinwag::raft::openraft::testing::log_id;
+use chinwag::raft::openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
+use chinwag::raft::openraft::{Membership, StoredMembership, Vote};
+use chinwag::tokio::Guest;
 use chinwag_tests::child::{KillOnDrop, command_with_fillable_disk};
-use chinwag_tokio::Guest;
-use openraft::testing::log_id;
-use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
-use openraft::{Membership, StoredMembership, Vote};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-type Types = chinwag_openraft::bridge::Types<raft_kv::Kv>;
+type Types = chinwag::raft::bridge::Types<raft_kv::Kv>;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-kv");
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
 
-use chinwag_store::{Key, RedbStorage, Storage as _};
+use chinwag::store::{Key, RedbStorage, Storage as _};
 use futures_lite::future::block_on;
 
 use lanes::{KEYSPACE, LANES, document, held, keys};

@@ -1,7 +1,7 @@
 //! Kills a writing process at moments drawn from a seed, and checks that no acknowledged write is
 //! lost and no write is torn.
 //!
-//! `CRASH_KILLS=200 cargo test --release -p chinwag-examples --test processes crash --
+//! `CRASH_KILLS=200 cargo test --release --workspace --test processes crash --
 //! --include-ignored --nocapture` kills more often. `CRASH_SEED` selects other moments.
 
 mod lanes;
@@ -11,7 +11,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use chinwag::protocol::rng::Rng;
-use chinwag_store::RedbStorage;
+use chinwag::store::RedbStorage;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;

@@ -3,9 +3,9 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use chinwag::tokio::Node;
 use chinwag::{Code, NodeId, Secret, Status, View, message, service};
 use chinwag_agent::process::{Agent, Program};
-use chinwag_tokio::Node;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::Value;
 use tokio::process::Command;

@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use chinwag_tokio::{Identity, Secret};
+use chinwag::{Identity, Secret};
 use serde_json::Value;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_chinwag-shards");

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
+use chinwag::Secret;
 use chinwag_agent::process::{Agent, Program};
 use chinwag_agent::runtime::Kind;
-use chinwag_tokio::Secret;
 
 use super::common::{AGENT, ANY_PORT, ask, within};
 use crate::examples::kv;

@@ -1,7 +1,7 @@
 //! The extension of the example `leader_hint` in the simulator.
 
+use chinwag::sim::{Handles, World, check, secs};
 use chinwag::{Node, NodeId};
-use chinwag_sim::{Handles, World, check, secs};
 
 use crate::examples::leader_hint::{Leader, LeaderHint};
 

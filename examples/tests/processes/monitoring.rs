@@ -110,7 +110,7 @@ fn prometheus_accepts_rules_and_queries() {
 
 #[test]
 fn prometheus_accepts_the_metrics() {
-    chinwag_sim::check(0..1, |world| async move {
+    chinwag::sim::check(0..1, |world| async move {
         let boot = |node: chinwag::Node| async move { Cache::start(&node) };
         let (nodes, caches) = world.cluster_of(2, boot).await;
         caches.get(0).expect("it runs").keys().await.expect("both answer");

@@ -73,7 +73,7 @@ async fn are_known_at_once(count: u64) {
 }
 
 /// Uses three processes. For other sizes, run
-/// `PROCESSES=50 KILLS=100 cargo test -p chinwag-examples --test processes -- --nocapture refusal`.
+/// `PROCESSES=50 KILLS=100 cargo test --workspace --test processes -- --nocapture refusal`.
 #[tokio::test]
 async fn killed_processes_are_known_at_once() {
     are_known_at_once(setting("PROCESSES").unwrap_or(3)).await;

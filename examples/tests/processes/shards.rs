@@ -10,7 +10,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use chinwag::Node;
-use chinwag_sim::{World, check, millis, secs};
+use chinwag::sim::{World, check, millis, secs};
 use chinwag_tests::child::KillOnDrop;
 
 use crate::examples::shards::{Cache, ShardError};
@@ -145,11 +145,11 @@ fn help_is_no_file_name() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_process_answers_the_tool_and_is_not_healthy_once_it_is_evicted() {
     let process = Process::start(1, "");
-    let other = chinwag_tokio::Node::builder(2, ([127, 0, 0, 1], 0).into()).cluster("shards");
+    let other = chinwag::tokio::Node::builder(2, ([127, 0, 0, 1], 0).into()).cluster("shards");
     let other = other.seeds([process.node.clone()]).start().await.expect("a free port");
     other.wait_for(|view| view.live() == 2, secs(90)).await.expect("it joins");
-    let admin = other.client::<chinwag_admin::Administration>(1).timeout(secs(90));
-    let counts = admin.call(&chinwag_admin::wire::Count).await.expect("it has the extension");
+    let admin = other.client::<chinwag::admin::Administration>(1).timeout(secs(90));
+    let counts = admin.call(&chinwag::admin::wire::Count).await.expect("it has the extension");
     assert!(counts.totals.iter().any(|total| total.0 == "chinwag_ready"));
     assert_eq!(process.ask("GET", "/live", b"").0, 200);
     other.evict(1).expect("it is a member");
@@ -225,7 +225,7 @@ fn open_requests_finish_at_sigterm() {
 async fn variables_that_look_like_floats_keep_their_values() {
     let id = 12_345_678_901_234_567_891;
     let process = Process::start_in("1.10", id, "");
-    let guest = chinwag_tokio::Guest::builder([process.node.clone()]).cluster("1.10");
+    let guest = chinwag::tokio::Guest::builder([process.node.clone()]).cluster("1.10");
     let guest = guest.connect().await.expect("the cluster has this name");
     assert_eq!(guest.members().members()[0].id.get(), id);
 }

@@ -1,4 +1,4 @@
-use chinwag_openraft::StateMachine;
+use chinwag::raft::StateMachine;
 
 #[derive(Default)]
 pub struct Counter {

@@ -1,7 +1,8 @@
 mod counter;
 
-use chinwag_openraft::{Once, RedbLog, Replicated, Sessions};
-use chinwag_tokio::{Node, Status, point, service};
+use chinwag::raft::{Once, RedbLog, Replicated, Sessions};
+use chinwag::tokio::Node;
+use chinwag::{Status, point, service};
 use counter::Counter;
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;

@@ -1,5 +1,6 @@
-use chinwag_openraft::RedbLog;
-use chinwag_tokio::{Event, Node, Secret, Watch, stop_signal_or_exit};
+use chinwag::raft::RedbLog;
+use chinwag::tokio::{Node, stop_signal_or_exit};
+use chinwag::{Event, Secret, Watch};
 
 #[tokio::main]
 async fn main() -> Result<(), tickets::Error> {
@@ -9,7 +10,7 @@ async fn main() -> Result<(), tickets::Error> {
 
     let builder = Node::builder(id as u64, own.parse()?).cluster("tickets").seeds(addresses);
     let node = builder.secret(Secret::from_file("tickets.key")?).start().await?;
-    node.add_extension(chinwag_admin::Admin::default()).await?;
+    node.add_extension(chinwag::admin::Admin::default()).await?;
     let watch = node.watch();
     let leaving = node.leaving();
     node.spawn_critical("events", async move {

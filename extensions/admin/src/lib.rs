@@ -1,4 +1,5 @@
-#![doc = include_str!("../README.md")]
+// The crate `chinwag` runs the README's program.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 //!
 //! # Where to look
 //!

@@ -1,4 +1,5 @@
-#![doc = include_str!("../README.md")]
+// The crate `chinwag` runs the README's program.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 //!
 //! ```text
 //!   Leases ---- Slots ---- Kept, Lease, SlotClient    what a program holds
@@ -53,8 +54,3 @@ pub use guest::GuestSlots;
 pub use keep::{Checkpoints, Kept, LeaseInfo, Loading};
 pub use lease::Lease;
 pub use slots::{Held, Slots};
-
-/// The examples of the guide to leases, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/leases.md")]
-struct ShardingGuide;

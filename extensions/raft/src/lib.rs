@@ -1,4 +1,5 @@
-#![doc = include_str!("../README.md")]
+// The crate `chinwag` runs the README's program.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 //!
 //! ```text
 //!   Replicated --> the leader's replica --> openraft --> your StateMachine
@@ -11,11 +12,6 @@
 //! any log and state machine. A death in chinwag's view never removes a voter.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-
-/// The examples of the guide, compiled.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/raft.md")]
-struct Guide;
 
 mod failover;
 mod group;

@@ -1,4 +1,5 @@
-#![doc = include_str!("../README.md")]
+// The crate `chinwag` runs the README's program.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 //!
 //! # Where to look
 //!
@@ -26,8 +27,3 @@ pub use registry::{Registry, RegistryExtension};
 pub use topics::item::{GapReason, Item};
 pub use topics::subscription::Subscription;
 pub use topics::{Topics, TopicsExtension};
-
-/// The guide's code, compiled and run.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/registry-and-topics.md")]
-struct Guide;

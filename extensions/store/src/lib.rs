@@ -1,20 +1,12 @@
-//! [The guide]: rules
-//!
-#![doc = include_str!("../README.md")]
+// The crate `chinwag` runs the README's program.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 //!
 //! # Where to look
 //!
 //! Configure a [`StoreExtension`] and add it to a node to get a [`Store`]. Read and write the
-//! store's [`Keyspace`]s at a [`Consistency`] level. [`rules`] lists the guarantees.
+//! store's [`Keyspace`]s at a [`Consistency`] level.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
-
-/// The guide to the store and its guarantees.
-///
-/// [data-centres.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/data-centres.md
-/// [store-operations.md]: https://github.com/chinwag-rs/chinwag/blob/main/docs/store-operations.md
-#[doc = include_str!("../docs/store.md")]
-pub mod rules {}
 
 #[doc = include_str!("glossary.md")]
 mod glossary {}

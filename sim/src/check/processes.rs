@@ -16,7 +16,9 @@ use crate::node::{Program, StackReport, Startup, Supervisor, VirtualTimer};
 
 impl World {
     /// Runs `main` on `count` hosts, as the whole life of each process. The process ends with all
-    /// its tasks when `main` returns. The [guide](crate::guide) has an example.
+    /// its tasks when `main` returns. The [guide] has an example.
+    ///
+    /// [guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
     ///
     /// This call waits until each host has been [ready](Process::ready) once, or has ended for
     /// good. It returns the values that they have passed there. If faults have begun, a host may be

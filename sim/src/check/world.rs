@@ -175,9 +175,10 @@ impl World {
 
     /// Gives the story and each process a tokio runtime on the clock of its host. Await it at the
     /// start of the story. `tokio::spawn`, `tokio::time`, `tokio::sync` and the libraries built on
-    /// them then work and repeat, and [`net`](crate::net) has the sockets. The
-    /// [guide](crate::guide) has an example, and lists the limits. No timer or task runs before
-    /// [`World::cluster`].
+    /// them then work and repeat, and [`net`](crate::net) has the sockets. The [guide] has an
+    /// example, and lists the limits. No timer or task runs before [`World::cluster`].
+    ///
+    /// [guide]: https://github.com/chinwag-rs/chinwag/blob/main/docs/simulation.md
     ///
     /// It needs the feature `tokio`, and these lines in `.cargo/config.toml`:
     ///

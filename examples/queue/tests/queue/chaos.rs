@@ -1,11 +1,11 @@
 //! The whole life of the queue's processes under random faults, with their real shutdown.
 
-use chinwag_openraft::RedbLog;
-use chinwag_sim::{Chaos, Process, Supervisor, World, check, secs};
-use chinwag_store::RedbStorage;
+use chinwag::raft::RedbLog;
+use chinwag::sim::{Chaos, Process, Supervisor, World, check, secs};
+use chinwag::store::RedbStorage;
+use chinwag::tokio::{Node, stop_signal};
 use chinwag_tests::keys;
 use chinwag_tests::wait::{holds_by, until};
-use chinwag_tokio::{Node, stop_signal};
 use futures_lite::future::or;
 use futures_util::future::{FutureExt, join_all};
 use queue::{Error, NodeSettings, Queue, QueueClient};

@@ -1,8 +1,8 @@
 //! The opening of the queue's files on a simulated host.
 
-use chinwag_openraft::RedbLog;
-use chinwag_sim::check;
-use chinwag_store::RedbStorage;
+use chinwag::raft::RedbLog;
+use chinwag::sim::check;
+use chinwag::store::RedbStorage;
 use chinwag_tests::programs::programs;
 use queue::Error;
 

@@ -8,8 +8,9 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
+use chinwag::Secret;
+use chinwag::tokio::Guest;
 use chinwag_tests::child::{KillOnDrop, command_with_fillable_disk};
-use chinwag_tokio::{Guest, Secret};
 use futures_util::future::{join, join_all};
 use queue::QueueClient;
 use tempfile::TempDir;

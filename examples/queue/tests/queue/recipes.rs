@@ -9,10 +9,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use chinwag_admin::Administration;
-use chinwag_admin::wire::PermitFounding;
+use chinwag::admin::Administration;
+use chinwag::admin::wire::PermitFounding;
+use chinwag::tokio::Guest;
 use chinwag_tests::keys;
-use chinwag_tokio::Guest;
 use futures_util::future::join_all;
 use queue::QueueClient;
 use serde_json::Value;

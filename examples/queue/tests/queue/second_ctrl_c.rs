@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 const IS_CHILD: &str = "SECOND_CTRL_C_CHILD";
 
 async fn hang_after_the_signal() {
-    let stop = chinwag_tokio::stop_signal_or_exit().expect("it listens");
+    let stop = chinwag::tokio::stop_signal_or_exit().expect("it listens");
     let _blocked = std::io::stderr().lock();
     writeln!(std::io::stdout(), "\nlistening").expect("it is read");
     stop.await;

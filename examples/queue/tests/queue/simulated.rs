@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chinwag::raft::RedbLog;
+use chinwag::sim::{Handles, World, check, millis, secs, step};
+use chinwag::store::{MemoryStorage, RedbStorage};
 use chinwag::{Code, Config, Node, NodeRuntime, Status};
-use chinwag_openraft::RedbLog;
-use chinwag_sim::{Handles, World, check, millis, secs, step};
-use chinwag_store::{MemoryStorage, RedbStorage};
 use chinwag_tests::life::parts::Parts;
 use chinwag_tests::life::{self, App};
 use chinwag_tests::log::Log;

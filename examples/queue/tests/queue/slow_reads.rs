@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chinwag::raft::RedbLog;
+use chinwag::sim::{check, millis, secs};
+use chinwag::store::MemoryStorage;
 use chinwag::{Node, NodeRuntime};
-use chinwag_openraft::RedbLog;
-use chinwag_sim::{check, millis, secs};
-use chinwag_store::MemoryStorage;
 use chinwag_tests::hooked::{Call, Hooked, Hooks};
 use futures_util::future::join;
 use queue::Queue;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use chinwag_admin::Administration;
-use chinwag_admin::wire::Leave;
-use chinwag_openraft::{Replicated, Report};
+use chinwag::admin::Administration;
+use chinwag::admin::wire::Leave;
+use chinwag::raft::{Replicated, Report};
 use futures_util::future::try_join_all;
 use raft_kv::Kv;
 use tokio::task::JoinSet;

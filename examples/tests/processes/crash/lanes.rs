@@ -6,8 +6,8 @@
 //! next one.
 
 use chinwag::protocol::rng::{Rng, mix};
+use chinwag::store::{Document, Key, RedbStorage, Storage as _, Version};
 use chinwag::{Bytes, NodeId, Timestamp};
-use chinwag_store::{Document, Key, RedbStorage, Storage as _, Version};
 
 /// The number of concurrent writers. There are several so that they share transactions.
 pub(crate) const LANES: usize = 6;

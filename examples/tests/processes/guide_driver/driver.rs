@@ -2,10 +2,11 @@ use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
-use chinwag_core::membership::{Config, Dialed, Event::Joined};
-use chinwag_core::rpc::{Fingerprint, Request};
-use chinwag_core::stack::{Event, Output, SocketId, Stack};
-use chinwag_core::time::{Instant, Now, WallTime};
+use chinwag::protocol::membership::Event::Joined;
+use chinwag::protocol::membership::{Config, Dialed};
+use chinwag::protocol::rpc::{Fingerprint, Request};
+use chinwag::protocol::stack::{Event, Output, SocketId, Stack};
+use chinwag::protocol::time::{Instant, Now, WallTime};
 
 fn now() -> Now {
     static START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);

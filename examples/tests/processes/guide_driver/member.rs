@@ -2,13 +2,13 @@
 
 use std::thread;
 
+use chinwag::messages::stream_fingerprint;
+use chinwag::protocol::rpc::{Fingerprint, Request};
+use chinwag::protocol::stack::{Event, Stack};
+use chinwag::protocol::time::Now;
 use chinwag::server::{Methods, StreamHandler};
-use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Service, Status};
-use chinwag::{View, message, messages::stream_fingerprint};
-use chinwag_core::rpc::{Fingerprint, Request};
-use chinwag_core::stack::{Event, Stack};
-use chinwag_core::time::Now;
-use chinwag_tokio::Guest;
+use chinwag::tokio::Guest;
+use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Service, Status, View, message};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -11,12 +11,12 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use chinwag::messages::{Layouts, Method};
+use chinwag::protocol::membership::Event::{LeaveCompleted, Left};
+use chinwag::protocol::stack::{Call, Event, Stack};
+use chinwag::protocol::time::Now;
 use chinwag::server::{Handler, Methods};
+use chinwag::tokio::Node;
 use chinwag::{Bytes, Context, Raw, Service, Status};
-use chinwag_core::membership::Event::{LeaveCompleted, Left};
-use chinwag_core::stack::{Call, Event, Stack};
-use chinwag_core::time::Now;
-use chinwag_tokio::Node;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::timeout;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use chinwag::client::StreamCall;
 use chinwag::protocol::rpc;
+use chinwag::share::{Item, RegistryExtension, TopicsExtension};
+use chinwag::tokio::Node;
 use chinwag::{Config, Incoming, Raw, Status, View, message, service};
 use chinwag_agent::runtime::Kind;
 use chinwag_hosts::{Line, run};
-use chinwag_share::{Item, RegistryExtension, TopicsExtension};
-use chinwag_tokio::Node;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
-use chinwag_tokio::{Guest, Secret};
+use chinwag::Secret;
+use chinwag::tokio::Guest;
 use tickets::TicketsClient;
 
 #[tokio::main]

@@ -1,4 +1,4 @@
-use chinwag_sim::{World, millis, secs};
+use chinwag::sim::{World, millis, secs};
 use tickets::TicketsClient;
 
 pub async fn story(world: World) {

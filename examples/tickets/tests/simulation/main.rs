@@ -2,11 +2,11 @@ mod gapless;
 mod servers;
 mod unique;
 
-chinwag_sim::simulate_system!(); // also simulates `std::time` and randomness
+chinwag::sim::simulate_system!(); // also simulates `std::time` and randomness
 
 #[test]
 fn no_number_is_drawn_twice() {
-    chinwag_sim::check(0..5, |world| {
+    chinwag::sim::check(0..5, |world| {
         world.must_reach("drawn, but not answered");
         unique::story(world)
     });
@@ -14,5 +14,5 @@ fn no_number_is_drawn_twice() {
 
 #[test]
 fn no_number_is_skipped() {
-    chinwag_sim::check(1..6, gapless::story);
+    chinwag::sim::check(1..6, gapless::story);
 }

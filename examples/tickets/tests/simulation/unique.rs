@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use chinwag_sim::{Chaos, World, millis, secs};
+use chinwag::sim::{Chaos, World, millis, secs};
 use tickets::TicketsClient;
 
 pub async fn story(world: World) {

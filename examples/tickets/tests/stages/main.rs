@@ -15,10 +15,10 @@ mod servers {
     include!("memory/servers.rs");
 }
 
-chinwag_sim::simulate_system!();
+chinwag::sim::simulate_system!();
 
 #[test]
 #[should_panic(expected = "was drawn twice")]
 fn the_counter_in_memory_draws_a_number_twice() {
-    chinwag_sim::check(0..5, unique::story);
+    chinwag::sim::check(0..5, unique::story);
 }

@@ -5,8 +5,8 @@ use std::net::{TcpListener, UdpSocket};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use chinwag::Secret;
 use chinwag_tests::child::KillOnDrop;
-use chinwag_tokio::Secret;
 
 #[test]
 fn a_minority_refuses_and_the_count_survives() {

@@ -1,7 +1,8 @@
 mod counter;
 
-use chinwag_openraft::{RedbLog, Replicated};
-use chinwag_tokio::{Node, Status, service};
+use chinwag::raft::{RedbLog, Replicated};
+use chinwag::tokio::Node;
+use chinwag::{Status, service};
 use counter::Counter;
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;

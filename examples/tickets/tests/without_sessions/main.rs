@@ -15,15 +15,15 @@ mod servers {
     include!("../simulation/servers.rs");
 }
 
-chinwag_sim::simulate_system!();
+chinwag::sim::simulate_system!();
 
 #[test]
 fn no_number_is_drawn_twice() {
-    chinwag_sim::check(0..5, unique::story);
+    chinwag::sim::check(0..5, unique::story);
 }
 
 #[test]
 #[should_panic(expected = "a number was skipped")]
 fn a_killed_leader_makes_it_skip_a_number() {
-    chinwag_sim::check(1..6, gapless::story);
+    chinwag::sim::check(1..6, gapless::story);
 }

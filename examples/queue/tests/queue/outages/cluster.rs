@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use chinwag::extension::NodeExt;
+use chinwag::raft::RedbLog;
+use chinwag::sim::{Handles, World, millis, secs};
+use chinwag::store::RedbStorage;
 use chinwag::{Balanced, Client, Guest, Node};
-use chinwag_openraft::RedbLog;
-use chinwag_sim::{Handles, World, millis, secs};
-use chinwag_store::RedbStorage;
 use chinwag_tests::keys;
 use chinwag_tests::programs::programs;
 use futures_lite::future::or;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chinwag_sim::fault::{DiskFault, Fault, Quality};
-use chinwag_sim::secs;
+use chinwag::sim::fault::{DiskFault, Fault, Quality};
+use chinwag::sim::secs;
 
 use super::cluster::{Cluster, Hosts};
 

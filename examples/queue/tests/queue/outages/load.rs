@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chinwag::Status;
-use chinwag_sim::millis;
+use chinwag::sim::millis;
 use futures_util::future::join_all;
 
 use super::cluster::Cluster;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use chinwag::Consistency;
 use chinwag::extension::NodeExt;
-use chinwag_share::Item;
-use chinwag_sim::secs;
+use chinwag::share::Item;
+use chinwag::sim::secs;
 use futures_lite::future::or;
 use futures_util::future::{join, join_all};
 use queue::Error;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chinwag_sim::{World, millis, secs};
+use chinwag::sim::{World, millis, secs};
 
 use super::cluster::{Cluster, Hosts};
 use super::faults::{Failure, Kind};

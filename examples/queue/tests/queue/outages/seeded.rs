@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use chinwag_admin::Administration;
-use chinwag_admin::wire::SetVoters;
-use chinwag_sim::{World, secs};
+use chinwag::admin::Administration;
+use chinwag::admin::wire::SetVoters;
+use chinwag::sim::{World, secs};
 use chinwag_tests::cases::{check_cases, in_turn};
 use chinwag_tests::seeds;
 use futures_util::future::{join, join_all, join3};

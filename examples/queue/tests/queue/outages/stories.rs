@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chinwag::Code;
-use chinwag_sim::fault::DiskFault;
-use chinwag_sim::{check, millis, secs};
+use chinwag::sim::fault::DiskFault;
+use chinwag::sim::{check, millis, secs};
 use chinwag_tests::cases::{Case, case, check_cases};
 use chinwag_tests::seeds;
 use futures_lite::future::zip;

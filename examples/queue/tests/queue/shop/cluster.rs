@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chinwag::raft::RedbLog;
+use chinwag::sim::{Process, Supervisor, World, millis, secs};
+use chinwag::store::RedbStorage;
 use chinwag::{Balanced, Client, Guest, Secret, Status};
-use chinwag_openraft::RedbLog;
-use chinwag_sim::{Process, Supervisor, World, millis, secs};
-use chinwag_store::RedbStorage;
 use chinwag_tests::keys;
 use chinwag_tests::wait::until;
 use clap::Parser as _;
@@ -129,7 +129,7 @@ impl SimulatedSecret {
     }
 }
 
-async fn disk_after_delay() -> chinwag_sim::disk::Disk {
+async fn disk_after_delay() -> chinwag::sim::disk::Disk {
     let (world, host) = HOST.with(Clone::clone);
     world.run_for(OPENING_TAKES).await;
     world.disk(host)

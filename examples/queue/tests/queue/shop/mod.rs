@@ -1,6 +1,6 @@
 //! The program of `docs/service.md`, unchanged, in the simulator.
 //!
-//! Three modules here hide the crates of their names, so that the program opens simulated files.
+//! A module here hides the crate `chinwag`, so that the program opens simulated files.
 #![expect(clippy::disallowed_methods, dead_code, reason = "the program's `main` is not called")]
 
 mod cluster;
@@ -8,20 +8,20 @@ mod stories;
 
 include!("../../../shop/program.rs");
 
-mod chinwag_openraft {
-    pub(super) use ::chinwag_openraft::{Replicated, StateMachine};
-
-    pub(super) use super::cluster::SimulatedLog as RedbLog;
-}
-
-mod chinwag_store {
-    pub(super) use ::chinwag_store::{Keyspace, StoreExtension};
-
-    pub(super) use super::cluster::SimulatedStorage as RedbStorage;
-}
-
-mod chinwag_tokio {
-    pub(super) use ::chinwag_tokio::*;
+mod chinwag {
+    pub(super) use ::chinwag::*;
 
     pub(super) use super::cluster::SimulatedSecret as Secret;
+
+    pub(super) mod raft {
+        pub(crate) use ::chinwag::raft::{Replicated, StateMachine};
+
+        pub(in crate::shop) use crate::shop::cluster::SimulatedLog as RedbLog;
+    }
+
+    pub(super) mod store {
+        pub(crate) use ::chinwag::store::{Keyspace, StoreExtension};
+
+        pub(in crate::shop) use crate::shop::cluster::SimulatedStorage as RedbStorage;
+    }
 }

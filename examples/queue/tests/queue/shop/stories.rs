@@ -1,8 +1,8 @@
 //! The outages that the shop survives without any code of its own.
 
 use chinwag::Status;
-use chinwag_sim::fault::{DiskFault, Fault, Quality};
-use chinwag_sim::{check, millis, secs};
+use chinwag::sim::fault::{DiskFault, Fault, Quality};
+use chinwag::sim::{check, millis, secs};
 use futures_lite::future::zip;
 
 use super::cluster::{Cluster, Load};

@@ -1,6 +1,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use chinwag_tokio::{Node, service};
+use chinwag::service;
+use chinwag::tokio::Node;
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 

@@ -1,5 +1,5 @@
-use chinwag_sim::{Handles, Process, Supervisor, World, secs};
-use chinwag_tokio::{Node, stop_signal_or_exit};
+use chinwag::sim::{Handles, Process, Supervisor, World, secs};
+use chinwag::tokio::{Node, stop_signal_or_exit};
 
 /// Runs servers 1, 2 and 3 on hosts 0, 1 and 2.
 pub async fn start(world: &World) -> Handles<Node> {
