@@ -1,7 +1,6 @@
 //! One node of a replicated store: the example `agent` with the store extension.
 //! `cargo run --example kv --features store -- --demo` runs three of them, through `kill -9` of one
-//! and of all,
-//! and then restores them from a backup.
+//! and of all, and then restores them from a backup.
 //!
 //! ```text
 //! kv --id N --listen ADDR [--seed HOST:PORT]... [--data FILE] [--replicas-at-least N]

@@ -65,7 +65,7 @@ fn addr() -> std::net::SocketAddr {
 macro_rules! on {
     ($adapter:ident) => {
         async {
-            let builder = |id| $adapter::Node::builder(id, addr()).cluster("outside");
+            let builder = |id| chinwag::$adapter::Node::builder(id, addr()).cluster("outside");
             let one = builder(1).config(Config::local()).start().await?;
             let seed = one.local_addr().to_string();
             let two = builder(2).config(Config::local()).seeds([seed]).start().await?;
@@ -76,11 +76,11 @@ macro_rules! on {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let tokio = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    tokio.block_on(on!(chinwag_tokio))?;
+    tokio.block_on(on!(tokio))?;
     println!("outside: well on tokio");
-    smol::block_on(on!(chinwag_smol))?;
+    smol::block_on(on!(smol))?;
     println!("outside: well on smol");
-    async_std::task::block_on(on!(chinwag_async_std))?;
+    async_std::task::block_on(on!(async_std))?;
     println!("outside: well on async-std");
     Ok(())
 }
