@@ -14,7 +14,7 @@ const FILE: &str = "store";
 const KEYSPACE: &str = "k";
 const SEAL: Range<usize> = 64..92;
 const SECTOR_LEN: usize = 512;
-/// The sectors of the head and of both halves, in a simulated file.
+/// The sectors of the head and of both segments, in a simulated file.
 const JOURNAL_SECTORS: usize = 40;
 const EDITS_MAX: usize = 8;
 

@@ -55,7 +55,7 @@ fn each_file_without_a_journal_gets_one_and_keeps_its_rows() {
     }
 }
 
-/// The store has the larger journal: two halves of 4 MiB, and a head of 4 KiB.
+/// The store has the larger journal: two segments of 4 MiB, and a head of 4 KiB.
 #[test]
 fn a_migration_needs_room_for_the_file_plus_9_mib() {
     for name in [STORE, LOG] {

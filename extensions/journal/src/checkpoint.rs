@@ -1,8 +1,8 @@
-//! [`Checkpoint`]: the thread that saves a full half in redb, part by part.
+//! [`Checkpoint`]: the thread that saves a full segment in redb, part by part.
 //!
-//! In a large database, each changed key rewrites its own pages. One transaction for a whole half
-//! would occupy a slow disk for seconds, and need free space for a copy of all those pages. Shorter
-//! halves would avoid that too, but then fewer changes would share a page.
+//! In a large database, each changed key rewrites its own pages. One transaction for a whole
+//! segment would occupy a slow disk for seconds, and need free space for a copy of all those pages.
+//! Shorter segments would avoid that too, but then fewer changes would share a page.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,12 +12,12 @@ use std::thread::{self, JoinHandle};
 use redb::Error;
 
 use crate::Changes;
-use crate::state::{FullHalf, State};
+use crate::state::{FullSegment, State};
 
 /// A running checkpoint. Dropping it waits for its current transaction, and cancels the others.
 ///
-/// Its result is not needed. After a failure, or if no thread can start, the half stays full. The
-/// writer then runs the checkpoint itself, and gets the error.
+/// Its result is not needed. After a failure, or if no thread can start, the segment stays full.
+/// The writer then runs the checkpoint itself, and gets the error.
 pub(crate) struct Checkpoint {
     parts: usize,
     /// The number of parts that are saved or in the current transaction, as last received.
@@ -32,17 +32,25 @@ pub(crate) struct Checkpoint {
 
 impl Checkpoint {
     /// Uses no pool, because writers that wait for their checkpoints could take all its threads.
-    pub(crate) fn start<C: Changes>(state: Arc<State<C>>, full: Arc<FullHalf<C>>) -> Self {
+    pub(crate) fn start<C: Changes>(state: Arc<State<C>>, full: Arc<FullSegment<C>>) -> Self {
         let parts = full.changes.parts();
         let (sender, progress) = mpsc::channel();
         let awaited = Arc::new(AtomicUsize::new(0));
-        let end_min = awaited.clone();
+        let end_awaited = awaited.clone();
         let save = move || {
-            let mut step = 0..1;
+            let mut next_parts = 0..1;
             loop {
-                state.checkpoint(&full, step.clone())?;
-                step = step.end..end_min.load(Ordering::Relaxed).max(step.end + 1);
-                if step.start == parts || sender.send(step.end).is_err() {
+                state.checkpoint(&full, next_parts.clone())?;
+                let saved = next_parts.end;
+                if saved == parts {
+                    return Ok(());
+                }
+
+                // The next transaction saves one part, or all those for which a commit waits.
+                let end = end_awaited.load(Ordering::Relaxed).max(saved + 1);
+                next_parts = saved..end;
+                if sender.send(end).is_err() {
+                    // The checkpoint was dropped.
                     return Ok(());
                 }
             }

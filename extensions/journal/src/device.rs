@@ -37,7 +37,7 @@ impl Medium {
         Self { has_threads: true, ..Self::inline(file) }
     }
 
-    /// Each checkpoint of `file` runs within the commit that needs its half.
+    /// Each checkpoint of `file` runs within the commit that needs its segment.
     pub fn inline(file: impl File) -> Self {
         Self::of(Arc::new(file))
     }

@@ -13,10 +13,10 @@ const FORMAT: u32 = 2;
 const MAGIC: &[u8; 16] = b"chinwag journal\n";
 /// The bytes of the head's fields, with their checksum.
 const FIELDS_LEN: usize = 36;
-/// The size of the head. The halves are multiples of it, so that redb's pages stay aligned.
+/// The size of the head. The segments are multiples of it, so that redb's pages stay aligned.
 pub(crate) const PAGE_LEN: u32 = 4_096;
 /// Bounds the memory that opening a file takes.
-const HALF_LEN_MAX: u32 = 64 << 20;
+const SEGMENT_LEN_MAX: u32 = 64 << 20;
 
 /// The seal lies apart from the records, so that one damaged block cannot take both. It shares the
 /// sector of the magic number, so that its own loss is noticed.
@@ -27,18 +27,18 @@ pub(crate) const SECTOR_LEN: usize = 512;
 /// The constants of one file with a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    half_len: u32,
+    segment_len: u32,
     salt: u64,
 }
 
 /// One of the two areas that take records in turn.
 #[derive(Clone, Copy)]
-pub(crate) enum Half {
+pub(crate) enum Segment {
     First,
     Second,
 }
 
-impl Half {
+impl Segment {
     pub(crate) fn other(self) -> Self {
         match self {
             Self::First => Self::Second,
@@ -62,21 +62,21 @@ impl<'a> Record<'a> {
 }
 
 impl Head {
-    /// The head for simulations. Its salt is fixed, so that runs repeat. Its halves are small, so
+    /// The head for simulations. Its salt is fixed, so that runs repeat. Its segments are small, so
     /// that short runs have checkpoints.
-    pub const SIMULATED: Self = Self { half_len: 8 << 10, salt: 0x9e37_79b9_7f4a_7c15 };
+    pub const SIMULATED: Self = Self { segment_len: 8 << 10, salt: 0x9e37_79b9_7f4a_7c15 };
 
     /// The head for a file in memory, which should be small, and whose records are never replayed.
     pub(crate) const IN_MEMORY: Self = Self::SIMULATED;
 
-    /// Returns a head with a random salt, and halves of `half_len` bytes.
+    /// Returns a head with a random salt, and segments of `half_len` bytes.
     ///
     /// # Panics
     /// Unless `half_len` is a multiple of 4 KiB, from 4 KiB to 64 MiB.
     #[expect(clippy::disallowed_types, reason = "the writers of values must not know the salt")]
     pub fn random(half_len: u32) -> Self {
-        assert!(is_half_len(half_len), "a half cannot have {half_len} bytes");
-        Self { half_len, salt: std::hash::RandomState::new().hash_one(()) }
+        assert!(is_segment_len(half_len), "a half cannot have {half_len} bytes");
+        Self { segment_len: half_len, salt: std::hash::RandomState::new().hash_one(()) }
     }
 
     /// Reads the head of a file. Returns `None` if the file has no journal.
@@ -94,10 +94,10 @@ impl Head {
         let mut fields = checked(&bytes).ok_or_else(|| damaged("its head fails its checksum"))?;
         fields.advance(MAGIC.len());
         let format = fields.get_u32_le();
-        let head = Self { half_len: fields.get_u32_le(), salt: fields.get_u64_le() };
+        let head = Self { segment_len: fields.get_u32_le(), salt: fields.get_u64_le() };
         if format != FORMAT {
             Err(Error::Format { found: format.into(), known: FORMAT.into() })
-        } else if !is_half_len(head.half_len) {
+        } else if !is_segment_len(head.segment_len) {
             Err(damaged("its head states an impossible size of the journal"))
         } else if file_len < head.database_offset() + u64::from(PAGE_LEN) {
             Err(damaged("the file is cut short"))
@@ -108,21 +108,21 @@ impl Head {
 
     /// Returns the position in the file at which redb's part begins.
     pub fn database_offset(self) -> u64 {
-        self.offset(Half::Second) + u64::from(self.half_len)
+        self.offset(Segment::Second) + u64::from(self.segment_len)
     }
 
-    pub(crate) fn offset(self, half: Half) -> u64 {
-        match half {
-            Half::First => PAGE_LEN.into(),
-            Half::Second => (PAGE_LEN + self.half_len).into(),
+    pub(crate) fn offset(self, segment: Segment) -> u64 {
+        match segment {
+            Segment::First => PAGE_LEN.into(),
+            Segment::Second => (PAGE_LEN + self.segment_len).into(),
         }
     }
 
-    pub(crate) fn half_len(self) -> usize {
-        self.half_len as usize
+    pub(crate) fn segment_len(self) -> usize {
+        self.segment_len as usize
     }
 
-    /// Writes the head and two empty halves into the start of `file`.
+    /// Writes the head and two empty segments into the start of `file`.
     pub(crate) fn write_empty_journal(self, file: &dyn File) -> io::Result<()> {
         // With zeros instead of a hole, a record needs no free space, and its sync no metadata.
         // After one large write, Linux would cache them in large units, and each record would
@@ -133,14 +133,14 @@ impl Head {
         Ok(())
     }
 
-    /// Returns the head, followed by two empty halves.
+    /// Returns the head, followed by two empty segments.
     pub(crate) fn empty_journal(self) -> Vec<u8> {
         let mut bytes = MAGIC.to_vec();
         bytes.put_u32_le(FORMAT);
-        bytes.put_u32_le(self.half_len);
+        bytes.put_u32_le(self.segment_len);
         bytes.put_u64_le(self.salt);
         bytes.put_u32_le(crc32fast::hash(&bytes));
-        let mut journal = vec![0; PAGE_LEN as usize + 2 * self.half_len()];
+        let mut journal = vec![0; PAGE_LEN as usize + 2 * self.segment_len()];
         journal[..FIELDS_LEN].copy_from_slice(&bytes);
         journal
     }
@@ -171,13 +171,13 @@ impl Head {
     }
 }
 
-/// Returns the bytes that the record with this body takes in a half.
+/// Returns the bytes that the record with this body takes in a segment.
 pub(crate) fn record_len(body: &[u8]) -> usize {
     (HEADER_LEN + body.len()).next_multiple_of(SECTOR_LEN)
 }
 
-fn is_half_len(len: u32) -> bool {
-    (PAGE_LEN..=HALF_LEN_MAX).contains(&len) && len.is_multiple_of(PAGE_LEN)
+fn is_segment_len(len: u32) -> bool {
+    (PAGE_LEN..=SEGMENT_LEN_MAX).contains(&len) && len.is_multiple_of(PAGE_LEN)
 }
 
 /// Returns `bytes` without the checksum at their end, if it is right.

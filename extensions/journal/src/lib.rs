@@ -3,6 +3,7 @@
 #![doc(hidden)]
 
 mod backend;
+mod buffered_file;
 mod checkpoint;
 mod create;
 mod device;
@@ -12,7 +13,6 @@ pub mod field;
 mod format;
 mod full_file;
 mod header_last;
-mod held;
 mod load;
 mod lock;
 mod migration;
@@ -40,7 +40,7 @@ pub use crate::full_file::FullFile;
 use crate::lock::Lock;
 pub use crate::open::Layout;
 use crate::state::State;
-use crate::writer::{Room, Writer};
+use crate::writer::{FillLimit, Writer};
 
 /// The combined effect of consecutive commits, in memory.
 ///
@@ -89,19 +89,19 @@ impl<C: Changes> Journal<C> {
     /// The disk has failed, now or earlier. Only opening the file again shows whether it has kept
     /// the commit.
     pub fn commit(&self, body: Bytes) -> Result<(), redb::Error> {
-        self.commit_within(body, Room::Whole)
+        self.commit_within(body, FillLimit::Whole)
     }
 
     /// Like [`Journal::commit`], but never uses the journal's reserve. That is the last quarter of
-    /// the current half, for as long as the other half awaits its checkpoint.
+    /// the current segment, for as long as the other segment awaits its checkpoint.
     ///
     /// # Errors
     /// As [`Journal::commit`].
     pub fn commit_leaving_reserve(&self, body: Bytes) -> Result<(), redb::Error> {
-        self.commit_within(body, Room::ThreeQuarters)
+        self.commit_within(body, FillLimit::ThreeQuarters)
     }
 
-    fn commit_within(&self, body: Bytes, room: Room) -> Result<(), redb::Error> {
+    fn commit_within(&self, body: Bytes, room: FillLimit) -> Result<(), redb::Error> {
         let mut writer = self.writer()?;
         if writer.takes(&body) {
             return writer.attempt(|writer| writer.append(body, room));

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use redb::{Database, WriteTransaction};
 
 use crate::backend::Backend;
+use crate::buffered_file::BufferedFile;
 use crate::create::{create_if_missing, remove_temporary_name};
 use crate::device::{DatabasePart, Device};
 use crate::header_last::HeaderLast;
-use crate::held::Held;
 use crate::lock::{Lock, wait_while_in_use};
 use crate::migration::{migrate, refuse_stranded_copy};
 use crate::recovery::Recovery;
@@ -75,17 +75,17 @@ impl<C: Changes> Journal<C> {
         let device = Device::new(medium);
         let part = DatabasePart { device: device.clone(), start: head.database_offset() };
         let is_compacting = Arc::new(AtomicBool::new(false));
-        let held = Held::new(HeaderLast::new(part, is_compacting.clone()));
-        let database = open_database(&held, Some(head), layout)?;
+        let buffered = BufferedFile::new(HeaderLast::new(part, is_compacting.clone()));
+        let database = open_database(&buffered, Some(head), layout)?;
 
         let mut recovery = Recovery::read(&device, head, state::next(&database)?)?;
         // redb rewrites and syncs its header here. Only then is its last checkpoint surely on the
         // disk, so that the repair may overwrite the records which it covers.
-        held.release()?;
+        buffered.release()?;
         recovery.repair(&device)?;
 
         let (full, current, cursor) = recovery.finish();
-        let state = Arc::new(State::new(database, held, full, current));
+        let state = Arc::new(State::new(database, buffered, full, current));
         let writer = Writer::new(head, cursor, device.clone(), state.clone());
         writer.seal()?;
         Ok(Self { writer: Mutex::new(writer), state, device, is_compacting, layout, lock })
@@ -105,15 +105,19 @@ pub(crate) fn inspect(
 
     let device = Device::new(Arc::new(Medium::of(file)));
     let part = DatabasePart { device, start: head.map_or(0, Head::database_offset) };
-    open_database(&Held::new(part), head, layout).map(drop)
+    open_database(&BufferedFile::new(part), head, layout).map(drop)
 }
 
-fn open_database(held: &Held, head: Option<Head>, layout: Layout) -> Result<Database, Error> {
+fn open_database(
+    buffered: &BufferedFile,
+    head: Option<Head>,
+    layout: Layout,
+) -> Result<Database, Error> {
     // Without the check, damage would show later as a wrong result or a panic.
     let database = Database::builder()
         .set_cache_size(layout.cache_len)
         .set_check_integrity_on_open(true)
-        .create_with_backend(Backend(held.clone()))
+        .create_with_backend(Backend(buffered.clone()))
         .map_err(|error| explain(error.into(), head))?;
     (layout.check)(&database)?;
     Ok(database)

@@ -5,18 +5,18 @@ use redb::Error;
 
 use crate::Changes;
 use crate::device::Device;
-use crate::format::{HEADER_LEN, Half, Head, SEAL_OFFSET, SECTOR_LEN, record_len};
-use crate::state::{self, FullHalf};
+use crate::format::{HEADER_LEN, Head, SEAL_OFFSET, SECTOR_LEN, Segment, record_len};
+use crate::state::{self, FullSegment};
 use crate::writer::Cursor;
 
-/// Both halves of a file that is being opened.
+/// Both segments of a file that is being opened.
 pub(crate) struct Recovery<C> {
     head: Head,
     older: Replay<C>,
     newer: Replay<C>,
 }
 
-/// One half, and the records that were replayed from its start.
+/// One segment, and the records that were replayed from its start.
 struct Replay<C> {
     bytes: Vec<u8>,
     changes: C,
@@ -26,11 +26,11 @@ struct Replay<C> {
 impl<C: Changes> Recovery<C> {
     /// Replays the commits from the number `first` on. Writes nothing.
     pub(crate) fn read(device: &Device, head: Head, first: u64) -> Result<Self, Error> {
-        let mut older = Replay::read(device, head, Half::First, first)?;
+        let mut older = Replay::read(device, head, Segment::First, first)?;
         if older.end.used == 0 {
-            older = Replay::read(device, head, Half::Second, first)?;
+            older = Replay::read(device, head, Segment::Second, first)?;
         }
-        let newer = Replay::read(device, head, older.end.half.other(), older.end.number)?;
+        let newer = Replay::read(device, head, older.end.segment.other(), older.end.number)?;
 
         // A header or a seal is written only after all commits before its number were synced.
         let missing = newer.end.number;
@@ -52,31 +52,32 @@ impl<C: Changes> Recovery<C> {
         for Replay { bytes, end, .. } in [&mut self.older, &mut self.newer] {
             bytes.truncate(end.used + SECTOR_LEN);
             bytes[end.used..].fill(0);
-            device.write(self.head.offset(end.half), bytes)?;
+            device.write(self.head.offset(end.segment), bytes)?;
         }
         Ok(device.sync()?)
     }
 
-    /// Returns the half that awaits its checkpoint, and the changes and the end of the other one.
-    pub(crate) fn finish(self) -> (Option<FullHalf<C>>, C, Cursor) {
+    /// Returns the segment that awaits its checkpoint, and the changes and the end of the other
+    /// one.
+    pub(crate) fn finish(self) -> (Option<FullSegment<C>>, C, Cursor) {
         let Self { older, newer, .. } = self;
         if older.end.used == 0 {
             (None, newer.changes, newer.end)
         } else if newer.end.used == 0 {
             (None, older.changes, older.end)
         } else {
-            let full = FullHalf { changes: older.changes, next: older.end.number };
+            let full = FullSegment { changes: older.changes, next: older.end.number };
             (Some(full), newer.changes, newer.end)
         }
     }
 }
 
 impl<C: Changes> Replay<C> {
-    fn read(device: &Device, head: Head, half: Half, first: u64) -> Result<Self, Error> {
-        let mut bytes = vec![0; head.half_len()];
-        device.read(head.offset(half), &mut bytes)?;
+    fn read(device: &Device, head: Head, segment: Segment, first: u64) -> Result<Self, Error> {
+        let mut bytes = vec![0; head.segment_len()];
+        device.read(head.offset(segment), &mut bytes)?;
         let mut changes = C::default();
-        let mut end = Cursor { half, used: 0, number: first };
+        let mut end = Cursor { segment, used: 0, number: first };
         while let Some(record) = head.decode(&bytes[end.used..])
             && record.number == end.number
             && let Some(body) = record.body()

@@ -10,8 +10,8 @@ use redb::{
     TableDefinition, TableError, WriteTransaction,
 };
 
+use crate::buffered_file::BufferedFile;
 use crate::error::poisoned;
-use crate::held::Held;
 use crate::{Changes, File as _};
 
 /// The number of the first commit that redb lacks.
@@ -19,25 +19,25 @@ const NEXT: TableDefinition<'static, (), u64> = TableDefinition::new("chinwag-jo
 
 /// The data that readers, the writer and the checkpoint share.
 pub(crate) struct State<C> {
-    memory: RwLock<Memory<C>>,
+    memory: RwLock<Memtables<C>>,
     /// Only a compaction locks this for writing.
     database: RwLock<Database>,
     /// redb's part of the file.
-    held: Held,
+    buffered: BufferedFile,
 }
 
 #[derive(Default)]
-struct Memory<C> {
-    /// The changes in the half that takes records.
+struct Memtables<C> {
+    /// The changes in the segment that takes records.
     current: C,
-    full: Option<Arc<FullHalf<C>>>,
+    full: Option<Arc<FullSegment<C>>>,
     /// redb as readers see it during [`State::save_all`]. They would otherwise lay the changes in
     /// memory over a later commit. It stays if that commit lacks space.
     pinned: Option<Arc<ReadTransaction>>,
 }
 
-/// The changes in a half that awaits its checkpoint.
-pub(crate) struct FullHalf<C> {
+/// The changes in a segment that awaits its checkpoint.
+pub(crate) struct FullSegment<C> {
     pub(crate) changes: C,
     /// The number after that of its last record.
     pub(crate) next: u64,
@@ -46,12 +46,12 @@ pub(crate) struct FullHalf<C> {
 impl<C: Changes> State<C> {
     pub(crate) fn new(
         database: Database,
-        held: Held,
-        full: Option<FullHalf<C>>,
+        buffered: BufferedFile,
+        full: Option<FullSegment<C>>,
         current: C,
     ) -> Self {
-        let memory = Memory { current, full: full.map(Arc::new), pinned: None };
-        Self { memory: RwLock::new(memory), database: RwLock::new(database), held }
+        let memory = Memtables { current, full: full.map(Arc::new), pinned: None };
+        Self { memory: RwLock::new(memory), database: RwLock::new(database), buffered }
     }
 
     pub(crate) fn read(&self, mut visit: impl FnMut(&C)) -> Result<Arc<ReadTransaction>, Error> {
@@ -71,29 +71,34 @@ impl<C: Changes> State<C> {
     }
 
     /// Sets the current changes aside for a checkpoint. They end before the commit `next`.
-    pub(crate) fn end_half(&self, next: u64) -> Result<(), Error> {
+    pub(crate) fn end_segment(&self, next: u64) -> Result<(), Error> {
         let mut memory = self.memory_mut()?;
         assert!(memory.full.is_none(), "the other half has had its checkpoint");
-        memory.full = Some(Arc::new(FullHalf { changes: take(&mut memory.current), next }));
+        memory.full = Some(Arc::new(FullSegment { changes: take(&mut memory.current), next }));
         Ok(())
     }
 
-    pub(crate) fn full_half(&self) -> Result<Option<Arc<FullHalf<C>>>, Error> {
+    pub(crate) fn full_segment(&self) -> Result<Option<Arc<FullSegment<C>>>, Error> {
         Ok(self.memory()?.full.clone())
     }
 
-    /// Saves the next `parts` of the full half in one transaction, and releases the half with its
-    /// last part. At most one checkpoint may run at a time.
-    pub(crate) fn checkpoint(&self, full: &FullHalf<C>, parts: Range<usize>) -> Result<(), Error> {
+    /// Saves the next `parts` of the full segment in one transaction, and releases the segment with
+    /// its last part. At most one checkpoint may run at a time.
+    pub(crate) fn checkpoint(
+        &self,
+        full: &FullSegment<C>,
+        parts: Range<usize>,
+    ) -> Result<(), Error> {
         let is_last = parts.end == full.changes.parts();
         let save = |writes: &WriteTransaction| full.changes.save_parts(parts, writes);
         if is_last { self.release(full, save) } else { self.transact(save) }
     }
 
-    /// Frees the full half for new records. `write` must save those of its changes that redb lacks.
+    /// Frees the full segment for new records. `write` must save those of its changes that redb
+    /// lacks.
     pub(crate) fn release(
         &self,
-        full: &FullHalf<C>,
+        full: &FullSegment<C>,
         write: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
         self.transact(|writes| {
@@ -142,7 +147,7 @@ impl<C: Changes> State<C> {
         });
         let mut memory = self.memory_mut()?;
         match saved {
-            Ok(()) => *memory = Memory::default(),
+            Ok(()) => *memory = Memtables::default(),
             Err(_) if self.check_space().is_err() => {}
             Err(_) => memory.pinned = None,
         }
@@ -165,7 +170,7 @@ impl<C: Changes> State<C> {
 
     /// Returns the bytes of redb's part of the file.
     pub(crate) fn database_len(&self) -> Result<u64, Error> {
-        Ok(self.held.len()?)
+        Ok(self.buffered.len()?)
     }
 
     /// No transaction may be running.
@@ -177,19 +182,19 @@ impl<C: Changes> State<C> {
 
     /// Fails if redb has ever lacked space. Its later changes are only in memory.
     pub(crate) fn check_space(&self) -> Result<(), Error> {
-        Ok(self.held.check_space()?)
+        Ok(self.buffered.check_space()?)
     }
 
     /// Returns whether the space ran out before the last transaction took effect in the file.
     pub(crate) fn lacks_last_transaction(&self) -> bool {
-        self.held.holds_header()
+        self.buffered.holds_header()
     }
 
-    fn memory(&self) -> Result<RwLockReadGuard<'_, Memory<C>>, Error> {
+    fn memory(&self) -> Result<RwLockReadGuard<'_, Memtables<C>>, Error> {
         self.memory.read().map_err(poisoned)
     }
 
-    fn memory_mut(&self) -> Result<RwLockWriteGuard<'_, Memory<C>>, Error> {
+    fn memory_mut(&self) -> Result<RwLockWriteGuard<'_, Memtables<C>>, Error> {
         self.memory.write().map_err(poisoned)
     }
 

@@ -8,21 +8,21 @@ use redb::{Error, WriteTransaction};
 use crate::Changes;
 use crate::checkpoint::Checkpoint;
 use crate::device::Device;
-use crate::format::{HEADER_LEN, Half, Head, SEAL_OFFSET, record_len};
+use crate::format::{HEADER_LEN, Head, SEAL_OFFSET, Segment, record_len};
 use crate::state::State;
 
 /// The place and the number of the next record.
 #[derive(Clone, Copy)]
 pub(crate) struct Cursor {
-    pub(crate) half: Half,
-    /// The bytes of the half that hold records.
+    pub(crate) segment: Segment,
+    /// The bytes of the segment that hold records.
     pub(crate) used: usize,
     pub(crate) number: u64,
 }
 
-/// The share of a half that records may fill before the other half has had its checkpoint.
+/// The share of a segment that records may fill before the other segment has had its checkpoint.
 #[derive(Clone, Copy)]
-pub(crate) enum Room {
+pub(crate) enum FillLimit {
     Whole,
     ThreeQuarters,
 }
@@ -54,7 +54,7 @@ impl<C: Changes> Writer<C> {
     /// Returns whether `body` is short enough for a record. Longer ones would need a checkpoint so
     /// often that writing them twice gains nothing.
     pub(crate) fn takes(&self, body: &[u8]) -> bool {
-        record_len(body) <= self.head.half_len() / 4
+        record_len(body) <= self.head.segment_len() / 4
     }
 
     /// Runs `commit`, unless an earlier one has failed for lack of space. Other errors of the disk
@@ -69,14 +69,14 @@ impl<C: Changes> Writer<C> {
         commit(self).inspect_err(|_| self.has_failed = true)
     }
 
-    pub(crate) fn append(&mut self, body: Bytes, room: Room) -> Result<(), Error> {
+    pub(crate) fn append(&mut self, body: Bytes, room: FillLimit) -> Result<(), Error> {
         let record = self.head.encode(self.cursor.number, &body);
         let used = self.cursor.used + record.len();
         self.wait_for_checkpoint(used, room)?;
-        if used > self.head.half_len() {
-            self.switch_halves()?;
+        if used > self.head.segment_len() {
+            self.switch_segments()?;
         }
-        let offset = self.head.offset(self.cursor.half) + self.cursor.used as u64;
+        let offset = self.head.offset(self.cursor.segment) + self.cursor.used as u64;
         self.device.write_and_sync(offset, &record)?;
         self.cursor.used += record.len();
         self.cursor.number += 1;
@@ -84,14 +84,14 @@ impl<C: Changes> Writer<C> {
         self.state.add(body)?;
         if self.device.medium.has_threads
             && self.checkpoint.is_none()
-            && let Some(full) = self.state.full_half()?
+            && let Some(full) = self.state.full_segment()?
         {
             self.checkpoint = Some(Checkpoint::start(self.state.clone(), full));
         }
         Ok(())
     }
 
-    /// Commits `write` straight to redb, which empties both halves.
+    /// Commits `write` straight to redb, which empties both segments.
     pub(crate) fn bypass(
         &mut self,
         write: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
@@ -107,26 +107,26 @@ impl<C: Changes> Writer<C> {
             self.device.fail(error);
         }
         saved?;
-        self.cursor = Cursor { half: Half::First, used: 0, number };
+        self.cursor = Cursor { segment: Segment::First, used: 0, number };
         self.seal()
     }
 
     /// See [`Journal::empty`](crate::Journal::empty).
     pub(crate) fn empty(&mut self, regroup: impl FnOnce(&[&C]) -> Vec<C>) -> Result<(), Error> {
         self.join_checkpoint()?;
-        // If the disk is full, this leaves a whole half for further records.
-        if self.cursor.used > 0 && self.state.full_half()?.is_none() {
-            self.switch_halves()?;
+        // If the disk is full, this leaves a whole segment for further records.
+        if self.cursor.used > 0 && self.state.full_segment()?.is_none() {
+            self.switch_segments()?;
         }
-        if self.state.full_half()?.is_none() {
+        if self.state.full_segment()?.is_none() {
             return Ok(());
         }
         self.state.save_regrouped(regroup)?;
-        // The halves are released in turn, because a replay can only begin at the start of one.
-        while let Some(full) = self.state.full_half()? {
+        // The segments are released in turn, because a replay can only begin at the start of one.
+        while let Some(full) = self.state.full_segment()? {
             self.state.release(&full, |_| Ok(()))?;
             if self.cursor.used > 0 {
-                self.switch_halves()?;
+                self.switch_segments()?;
             }
         }
         Ok(())
@@ -138,11 +138,11 @@ impl<C: Changes> Writer<C> {
         Ok(self.device.write(SEAL_OFFSET, &seal[..HEADER_LEN])?)
     }
 
-    /// Waits until records may fill `used` bytes of the current half.
-    fn wait_for_checkpoint(&mut self, used: usize, room: Room) -> Result<(), Error> {
+    /// Waits until records may fill `used` bytes of the current segment.
+    fn wait_for_checkpoint(&mut self, used: usize, room: FillLimit) -> Result<(), Error> {
         let room = match room {
-            Room::Whole => self.head.half_len(),
-            Room::ThreeQuarters => self.head.half_len() / 4 * 3,
+            FillLimit::Whole => self.head.segment_len(),
+            FillLimit::ThreeQuarters => self.head.segment_len() / 4 * 3,
         };
         if used > room {
             return self.finish_checkpoint();
@@ -155,17 +155,17 @@ impl<C: Changes> Writer<C> {
 
     fn finish_checkpoint(&mut self) -> Result<(), Error> {
         self.join_checkpoint()?;
-        // No half is full if a thread has succeeded.
-        let Some(full) = self.state.full_half()? else { return Ok(()) };
+        // No segment is full if a thread has succeeded.
+        let Some(full) = self.state.full_segment()? else { return Ok(()) };
         let mut saved = Ok(());
         let mut save = || saved = self.state.checkpoint(&full, 0..full.changes.parts());
         (self.device.medium.scope.0)(&mut save);
         saved
     }
 
-    fn switch_halves(&mut self) -> Result<(), Error> {
-        self.state.end_half(self.cursor.number)?;
-        self.cursor.half = self.cursor.half.other();
+    fn switch_segments(&mut self) -> Result<(), Error> {
+        self.state.end_segment(self.cursor.number)?;
+        self.cursor.segment = self.cursor.segment.other();
         self.cursor.used = 0;
         Ok(())
     }

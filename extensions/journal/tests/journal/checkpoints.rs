@@ -10,13 +10,13 @@ use redb::{Error, WriteTransaction};
 use crate::disk::Disk;
 use crate::map;
 
-/// The empty records that fit into a half.
+/// The empty records that fit into a segment.
 const RECORDS: usize = 16;
 
 /// The parts of each transaction so far.
 static SAVED: Mutex<Vec<Range<usize>>> = Mutex::new(Vec::new());
 
-/// Changes with one part for each record of a full half.
+/// Changes with one part for each record of a full segment.
 #[derive(Default)]
 struct Parts;
 

@@ -8,9 +8,9 @@ use crate::disk::{Disk, SECTOR};
 use crate::map::{self, Map};
 
 const SEAL: Range<usize> = 64..92;
-const HALVES: [usize; 2] = [4_096, 12_288];
+const SEGMENTS: [usize; 2] = [4_096, 12_288];
 const DATABASE: usize = 20_480;
-/// The length of a value whose record fills exactly two sectors. Half of the journal holds eight.
+/// The length of a value whose record fills exactly two sectors. A segment holds eight.
 const VALUE_LEN: usize = 970;
 const RECORD_LEN: usize = 2 * SECTOR;
 
@@ -27,7 +27,7 @@ fn file(count: usize) -> Vec<u8> {
 
 /// Returns the byte range of the record with this index, counted from 0.
 fn record(index: usize) -> Range<usize> {
-    let start = HALVES[0] + index % 16 * RECORD_LEN;
+    let start = SEGMENTS[0] + index % 16 * RECORD_LEN;
     start..start + RECORD_LEN
 }
 
@@ -49,8 +49,8 @@ fn assert_damaged(whole: &[u8], damage: impl FnOnce(&mut Vec<u8>)) {
 #[test]
 #[ignore = "slow"]
 fn a_flipped_bit_or_zeros_in_any_record_are_damage() {
-    // Each range has the records that are not checkpointed yet. They lie in one half of the
-    // journal, in both halves, or in a reused half.
+    // Each range has the records that are not checkpointed yet. They lie in one segment of the
+    // journal, in both segments, or in a reused segment.
     for unsaved in [0..1, 0..8, 0..9, 8..19, 16..32] {
         let whole = file(unsaved.end);
         assert_eq!(last_commit(&Disk::holding(&whole)), unsaved.end as u64);
@@ -112,7 +112,7 @@ fn a_damaged_head_a_short_file_and_a_later_format_are_refused() {
         assert_damaged(&whole, |bytes| bytes[at] ^= 1);
     }
     assert_damaged(&whole, |bytes| bytes[DATABASE..DATABASE + SECTOR].fill(0));
-    for len in [36, HALVES[0], HALVES[1], DATABASE, DATABASE + 1, DATABASE + 4_096] {
+    for len in [36, SEGMENTS[0], SEGMENTS[1], DATABASE, DATABASE + 1, DATABASE + 4_096] {
         assert_damaged(&whole, |bytes| bytes.truncate(len));
     }
     let set_field = |bytes: &mut Vec<u8>, at: usize, value: u32| {
@@ -120,8 +120,8 @@ fn a_damaged_head_a_short_file_and_a_later_format_are_refused() {
         let checksum = crc32fast::hash(&bytes[..32]);
         bytes[32..36].copy_from_slice(&checksum.to_le_bytes());
     };
-    for half_len in [0, 100, u32::MAX - 4_095] {
-        assert_damaged(&whole, |bytes| set_field(bytes, 20, half_len));
+    for segment_len in [0, 100, u32::MAX - 4_095] {
+        assert_damaged(&whole, |bytes| set_field(bytes, 20, segment_len));
     }
     set_field(&mut whole, 16, 3);
     assert!(matches!(

@@ -32,11 +32,11 @@ fn catch_up(model: &mut Map, journal: &Journal<Map>) {
     assert!(found == *model, "the state after commit {} is wrong", found.number());
 }
 
-/// Returns whether a full half of the journal is still being checkpointed.
-fn has_full_half(journal: &Journal<Map>) -> bool {
-    let mut halves = 0;
-    journal.read(|_| halves += 1).expect("read");
-    halves == 2
+/// Returns whether a full segment of the journal is still being checkpointed.
+fn has_full_segment(journal: &Journal<Map>) -> bool {
+    let mut segments = 0;
+    journal.read(|_| segments += 1).expect("read");
+    segments == 2
 }
 
 /// Parses a line of the child: the number of a commit, and whether a checkpoint was running.
@@ -53,7 +53,7 @@ fn processes_that_are_killed_in_checkpoints_lose_nothing() {
         // This loop cannot outlive the parent, because printing to a closed pipe panics.
         for number in Map::read(&journal).expect("read").number() + 1..u64::MAX {
             journal.commit(Map::any_commit(number).body()).expect("committed");
-            println!("\n{number} {}", has_full_half(&journal));
+            println!("\n{number} {}", has_full_segment(&journal));
         }
     }
     let folder = tempfile::tempdir().expect("a folder");
@@ -77,7 +77,7 @@ fn processes_that_are_killed_in_checkpoints_lose_nothing() {
         let journal = open(&path);
         catch_up(&mut model, &journal);
         assert!(model.number() >= acknowledged, "commit {acknowledged} is lost");
-        in_checkpoints += u32::from(has_full_half(&journal));
+        in_checkpoints += u32::from(has_full_segment(&journal));
         if in_checkpoints == 200 {
             return println!("{kills} kills, {} commits", model.number());
         }
@@ -113,12 +113,12 @@ fn a_file_is_locked_until_it_is_dropped_even_in_a_checkpoint() {
     let path = folder.path().join("file");
     let journal = open(&path);
     assert!(matches!(try_open(&path), Err(Error::InUse)));
-    // The last commit is the first in the second half. The checkpoint has one part.
+    // The last commit is the first in the second segment. The checkpoint has one part.
     for _ in 1..=17 {
         journal.commit(Map::commit(1, 0).body()).expect("committed");
     }
     drop(journal);
-    assert!(!has_full_half(&open(&path)));
+    assert!(!has_full_segment(&open(&path)));
 }
 
 /// A read can outlast the journal, on a thread whose caller has given up.

@@ -1,5 +1,5 @@
-//! [`Held`]: keeps redb from changing a file until the file is known to be usable, and after its
-//! disk has filled.
+//! [`BufferedFile`]: keeps redb from changing a file until the file is known to be usable, and
+//! after its disk has filled.
 //!
 //! redb writes to a file while it checks or recovers it. Opening the file read-only first does not
 //! work: redb then refuses a file that was not closed cleanly, and may panic on a damaged one.
@@ -13,29 +13,29 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 use crate::File;
 use crate::device::{copy, is_lack_of_space};
 
-/// A file that buffers all changes in memory until [`Held::release`], so that a file that is
-/// refused stays unmodified. Reads see the buffered changes.
+/// A file that buffers all changes in memory until [`BufferedFile::release`], so that a file that
+/// is refused stays unmodified. Reads see the buffered changes.
 ///
 /// It buffers again from the first change that lacks space. So a commit of redb is durable only if
-/// [`Held::check_space`] succeeds after it.
+/// [`BufferedFile::check_space`] succeeds after it.
 #[derive(Clone, Debug)]
-pub(crate) struct Held {
+pub(crate) struct BufferedFile {
     below: Arc<dyn File>,
     /// The buffered changes, oldest first. `None` after `release`, when changes go straight to the
     /// file.
-    changes: Arc<RwLock<Option<Vec<Change>>>>,
+    changes: Arc<RwLock<Option<Vec<FileChange>>>>,
     /// The error with which the disk has filled.
     lack_of_space: Arc<OnceLock<io::Error>>,
 }
 
 #[derive(Debug)]
-enum Change {
+enum FileChange {
     Write { offset: u64, data: Vec<u8> },
     SetLen(u64),
     Sync,
 }
 
-impl Held {
+impl BufferedFile {
     pub(crate) fn new(below: impl File) -> Self {
         let changes = Arc::new(RwLock::new(Some(Vec::new())));
         Self { below: Arc::new(below), changes, lack_of_space: Arc::default() }
@@ -47,7 +47,7 @@ impl Held {
 
     /// Returns whether a write of redb's header is buffered. Each commit ends with one.
     pub(crate) fn holds_header(&self) -> bool {
-        let is_header = |change: &Change| matches!(change, Change::Write { offset: 0, .. });
+        let is_header = |change: &FileChange| matches!(change, FileChange::Write { offset: 0, .. });
         self.changes().iter().flatten().any(is_header)
     }
 
@@ -56,22 +56,22 @@ impl Held {
         let mut changes = self.changes.write().unwrap_or_else(PoisonError::into_inner);
         for change in changes.iter().flatten() {
             match change {
-                Change::Write { offset, data } => self.below.write(*offset, data)?,
-                Change::SetLen(len) => self.below.set_len(*len)?,
-                Change::Sync => self.below.sync_data()?,
+                FileChange::Write { offset, data } => self.below.write(*offset, data)?,
+                FileChange::SetLen(len) => self.below.set_len(*len)?,
+                FileChange::Sync => self.below.sync_data()?,
             }
         }
         *changes = None;
         Ok(())
     }
 
-    fn changes(&self) -> RwLockReadGuard<'_, Option<Vec<Change>>> {
+    fn changes(&self) -> RwLockReadGuard<'_, Option<Vec<FileChange>>> {
         self.changes.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Buffers the change that `change` builds and returns `true`. After `release` it returns
     /// `false`, and the caller must apply the change to the file itself.
-    fn hold(&self, change: impl FnOnce() -> Change) -> bool {
+    fn buffer(&self, change: impl FnOnce() -> FileChange) -> bool {
         if self.changes().is_none() {
             return false;
         }
@@ -80,12 +80,12 @@ impl Held {
     }
 
     /// Buffers `change` if necessary, and otherwise makes it by calling `apply`.
-    fn hold_or_apply(
+    fn buffer_or_apply(
         &self,
-        change: impl Fn() -> Change,
+        change: impl Fn() -> FileChange,
         apply: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
-        if self.hold(&change) {
+        if self.buffer(&change) {
             return Ok(());
         }
         match apply() {
@@ -101,11 +101,11 @@ impl Held {
 }
 
 /// Returns the length of a file of `len` bytes after `changes`.
-fn len_after(len: u64, changes: &[Change]) -> u64 {
+fn len_after(len: u64, changes: &[FileChange]) -> u64 {
     changes.iter().fold(len, |len, change| match change {
-        Change::Write { offset, data } => len.max(offset + data.len() as u64),
-        Change::SetLen(len) => *len,
-        Change::Sync => len,
+        FileChange::Write { offset, data } => len.max(offset + data.len() as u64),
+        FileChange::SetLen(len) => *len,
+        FileChange::Sync => len,
     })
 }
 
@@ -114,7 +114,7 @@ fn before(end: u64, offset: u64, len: usize) -> usize {
     usize::try_from(end.saturating_sub(offset)).map_or(len, |count| count.min(len))
 }
 
-impl File for Held {
+impl File for BufferedFile {
     fn len(&self) -> io::Result<u64> {
         Ok(len_after(self.below.len()?, self.changes().as_deref().unwrap_or_default()))
     }
@@ -134,30 +134,30 @@ impl File for Held {
         rest.fill(0);
         for change in changes {
             match change {
-                Change::Write { offset: at, data } => {
+                FileChange::Write { offset: at, data } => {
                     let to = &mut out[before(*at, offset, len)..];
                     let from = &data[before(offset, *at, data.len())..];
                     let count = to.len().min(from.len());
                     to[..count].copy_from_slice(&from[..count]);
                 }
-                Change::SetLen(end) => out[before(*end, offset, len)..].fill(0),
-                Change::Sync => {}
+                FileChange::SetLen(end) => out[before(*end, offset, len)..].fill(0),
+                FileChange::Sync => {}
             }
         }
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.hold_or_apply(|| Change::SetLen(len), || self.below.set_len(len))
+        self.buffer_or_apply(|| FileChange::SetLen(len), || self.below.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if self.hold(|| Change::Sync) { Ok(()) } else { self.below.sync_data() }
+        if self.buffer(|| FileChange::Sync) { Ok(()) } else { self.below.sync_data() }
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let change = || Change::Write { offset, data: data.to_vec() };
-        self.hold_or_apply(change, || self.below.write(offset, data))
+        let change = || FileChange::Write { offset, data: data.to_vec() };
+        self.buffer_or_apply(change, || self.below.write(offset, data))
     }
 }
 
@@ -183,12 +183,12 @@ mod tests {
             for backend in [&file, &plain] {
                 backend.set_len(40).and_then(|()| backend.write(0, &[7; 40])).expect("in memory");
             }
-            let held = Held::new(file);
+            let buffered = BufferedFile::new(file);
             let mut len = 40;
             for step in 0..20 {
                 if rng.u8(..3) == 0 {
                     len = 1 + rng.u64(..80);
-                    held.set_len(len).and(plain.set_len(len)).expect("in memory");
+                    buffered.set_len(len).and(plain.set_len(len)).expect("in memory");
                 }
                 let mut part = || {
                     let offset = rng.u64(..len);
@@ -197,14 +197,18 @@ mod tests {
                 let (at, count) = part();
                 let (from, read) = part();
                 let data = vec![100 + step; usize::try_from(count).expect("short")];
-                held.write(at, &data).and(plain.write(at, &data)).expect("in memory");
-                assert_eq!(bytes(&held, from, read), bytes(&plain, from, read), "{seed} {step}");
-                assert_eq!(held.len().ok(), Some(len));
-                held.read(len, &mut [0]).expect_err("past the end");
+                buffered.write(at, &data).and(plain.write(at, &data)).expect("in memory");
+                assert_eq!(
+                    bytes(&buffered, from, read),
+                    bytes(&plain, from, read),
+                    "{seed} {step}"
+                );
+                assert_eq!(buffered.len().ok(), Some(len));
+                buffered.read(len, &mut [0]).expect_err("past the end");
             }
-            assert_eq!(bytes(&*held.below, 0, 40), [7; 40]);
-            held.release().expect("in memory");
-            assert_eq!(bytes(&*held.below, 0, len), bytes(&plain, 0, len));
+            assert_eq!(bytes(&*buffered.below, 0, 40), [7; 40]);
+            buffered.release().expect("in memory");
+            assert_eq!(bytes(&*buffered.below, 0, len), bytes(&plain, 0, len));
         }
     }
 }
