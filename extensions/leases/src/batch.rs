@@ -38,7 +38,7 @@ struct Pending {
 }
 
 /// The items that travel in one message.
-struct Part {
+struct SubBatch {
     /// The receiver, or `None` if no node competes.
     peer: Option<NodeId>,
     items: Vec<Pending>,
@@ -112,7 +112,7 @@ impl<I: Clone> Batch<I> {
     }
 
     /// Groups `items` by the node that gets their next attempt.
-    fn split(&self, items: Vec<Pending>, retries: &Retries) -> Vec<Part> {
+    fn split(&self, items: Vec<Pending>, retries: &Retries) -> Vec<SubBatch> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for mut item in items {
             let target = self.router.target(item.slot, item.hint.take());
@@ -120,21 +120,21 @@ impl<I: Clone> Batch<I> {
             groups.entry(target.map(|target| target.peer)).or_default().push(item);
         }
 
-        let part = |(peer, items)| Part { peer, items, retries: retries.clone() };
+        let part = |(peer, items)| SubBatch { peer, items, retries: retries.clone() };
         groups.into_iter().map(part).collect()
     }
 
     /// Sends `part` once. Returns the final results, and the parts that are due to be sent again.
     async fn attempt<S, T, F>(
         &self,
-        part: Part,
+        part: SubBatch,
         send: &impl Fn(Client<S>, Vec<I>) -> F,
-    ) -> (Results<T>, Vec<Part>)
+    ) -> (Results<T>, Vec<SubBatch>)
     where
         S: Service,
         F: Future<Output = Result<Answers<T>, Status>>,
     {
-        let Part { peer, mut items, mut retries } = part;
+        let SubBatch { peer, mut items, mut retries } = part;
         let mut results = Vec::new();
 
         if let Some(peer) = peer {

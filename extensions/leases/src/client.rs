@@ -20,7 +20,7 @@ use futures_util::future::maybe_done;
 
 use self::streams::Opening;
 use crate::error::NotHolder;
-use crate::moves::{self, Patience};
+use crate::moves::{self, MovePolicy};
 use crate::retries::{Retries, has_missed_holder, is_lost, timeout_default};
 use crate::route::{Router, Target};
 use crate::shared::ended;
@@ -200,8 +200,9 @@ impl<S: Service> SlotClient<S> {
 
     /// Waits until the attempt of `M` at `peer` should end, and returns the slot's new holder.
     async fn successor<M: Method>(&self, peer: NodeId) -> NodeId {
-        let patience = if M::IDEMPOTENT { Patience::None } else { Patience::WhileAnswered };
-        moves::successor(&self.router, peer, self.slot, patience).await
+        let policy =
+            if M::IDEMPOTENT { MovePolicy::EndAtOnce } else { MovePolicy::WaitWhileAnswered };
+        moves::successor(&self.router, peer, self.slot, policy).await
     }
 
     /// Returns the client for an attempt at `peer`, or an error if the caller has ended.

@@ -15,7 +15,7 @@ use crate::guest::GuestSlots;
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, TERM_DEFAULT, TERM_RANGE};
 use crate::machine::{Term, VoterList};
 use crate::operator::Operator;
-use crate::readiness::{self, Monitor, Questions, Survey};
+use crate::readiness::{self, Questions, VoterMonitor, VoterPoll};
 use crate::service::Voting;
 use crate::set::{Placement, Set};
 use crate::shared::{Shared, ended, lock, settings_hash};
@@ -99,7 +99,7 @@ impl LeasesExtension {
     fn start(self, node: &Node) -> Result<Leases, LeasesError> {
         let (voters, term) = self.checked()?;
         let shared = Arc::new(Shared::new(node, voters, term)?);
-        let monitor = Monitor::new(node, shared.clone())?;
+        let monitor = VoterMonitor::new(node, shared.clone())?;
         node.add_service(Voting(shared.clone()))?;
         node.add_service(Operator(shared.clone()))?;
         node.parts().add("leases", &shared);
@@ -239,14 +239,14 @@ impl Leases {
 
             let deadline = runtime.now().mono + term.0 * 3;
             while !runtime.has_ended() {
-                let survey = Survey::take(&self.shared, Questions::StateAndCounts).await;
+                let poll = VoterPoll::take(&self.shared, Questions::StateAndCounts).await;
                 let conflict = readiness::conflict(&self.shared);
                 let conflict = conflict.map(|why| Status::new(Code::AppError, why));
-                if let Some(refusal) = survey.refusal().or(conflict) {
+                if let Some(refusal) = poll.refusal().or(conflict) {
                     return Err(refusal);
                 }
 
-                let Some(missing) = survey.missing(&self.shared) else { return Ok(()) };
+                let Some(missing) = poll.missing(&self.shared) else { return Ok(()) };
                 if runtime.now().mono >= deadline {
                     let message = format!("leases are not ready: {missing}");
                     return Err(Status::never_ran(Code::Unavailable, message));

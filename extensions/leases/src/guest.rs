@@ -26,10 +26,10 @@ use crate::slots::slot_of;
 /// finds the holders in its [member list](Guest::members), so calls can fail while that is stale.
 #[derive(Clone)]
 pub struct GuestSlots {
-    pub(crate) observer: Arc<Observer>,
+    pub(crate) observer: Arc<GuestView>,
 }
 
-pub(crate) struct Observer {
+pub(crate) struct GuestView {
     guest: Guest,
     pub(crate) runtime: NodeRuntime,
     pub(crate) name: String,
@@ -51,7 +51,7 @@ struct Ranking {
 
 impl GuestSlots {
     pub(crate) fn new(guest: &Guest, name: &str, count: u32, term: Term, settings: u64) -> Self {
-        let observer = Observer {
+        let observer = GuestView {
             guest: guest.clone(),
             runtime: guest.runtime(),
             name: name.to_owned(),
@@ -118,7 +118,7 @@ impl GuestSlots {
     }
 }
 
-impl Observer {
+impl GuestView {
     fn rank(&self, view: &Members) -> Ranking {
         // The guest of a `NodeOrGuest` can be a member, and compete itself.
         let mut members = view.members().to_vec();
@@ -140,7 +140,7 @@ impl Observer {
 
 impl fmt::Debug for GuestSlots {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Observer { name, count, .. } = &*self.observer;
+        let GuestView { name, count, .. } = &*self.observer;
         f.debug_struct("GuestSlots").field("name", name).field("count", count).finish()
     }
 }

@@ -1,4 +1,4 @@
-//! [`Passing`]: the hand-over of a lease to the next holder.
+//! [`PendingHandOver`]: the hand-over of a lease to the next holder.
 //!
 //! The slot and its state are offered to one competing node after another. Each of those nodes is
 //! called an *heir*.
@@ -17,12 +17,12 @@ use tracing::warn;
 
 use crate::error::HandOverError;
 use crate::limits::OFFERS_LEN_MAX;
-use crate::machine::Ticket;
+use crate::machine::LeaseId;
 use crate::peers;
-use crate::service::{Candidacy, Cargo, Inheritance, Outcome, Transfer, Voting};
+use crate::service::{Candidacy, HandedState, Inheritance, Outcome, Transfer, Voting};
 use crate::set::Set;
 use crate::shared::LOG;
-use crate::warnings::{self, Trouble};
+use crate::warnings::{self, WarningKind};
 
 /// After a failed move, a slot stays for this multiple of the time that its state has travelled.
 /// The first `reply_time` of an offer does not count, because an heir that is down takes it too.
@@ -37,7 +37,7 @@ const RATE_MIN_HURRIED: u64 = 500;
 
 /// A lease that is being handed over. It is no longer held, and is released when this value is
 /// dropped.
-pub(crate) struct Passing {
+pub(crate) struct PendingHandOver {
     set: Arc<Set>,
     transfer: Transfer,
     /// The time after which the slot is no longer reserved, once every heir was tried. Time in the
@@ -65,14 +65,14 @@ pub(crate) struct Passing {
 /// The end of a hand-over: the node that holds the slot now, or the reason why none will.
 pub(crate) type End = Result<NodeId, HandOverError>;
 
-impl Passing {
-    /// Stops holding the lease `ticket`, whose heir will get `inheritance`.
-    pub(crate) fn new(set: Arc<Set>, ticket: Ticket, inheritance: Inheritance) -> Self {
+impl PendingHandOver {
+    /// Stops holding the lease `lease_id`, whose heir will get `inheritance`.
+    pub(crate) fn new(set: Arc<Set>, lease_id: LeaseId, inheritance: Inheritance) -> Self {
         let (signal, resigns, now) = set.update(|state, now| {
-            let is_held = state.holder.held(now, ticket.slot) == Some(ticket);
-            state.holder.pass(ticket);
+            let is_held = state.holder.held(now, lease_id.slot) == Some(lease_id);
+            state.holder.pass(lease_id);
 
-            let signal = state.signals.remove(&ticket);
+            let signal = state.signals.remove(&lease_id);
             if signal.is_some() {
                 state.active_until = Some(now.mono + set.shared.term.0);
             }
@@ -84,7 +84,7 @@ impl Passing {
             signal.raise(None);
         }
 
-        let transfer = Transfer { name: set.name.clone(), count: set.count, ticket, inheritance };
+        let transfer = Transfer { name: set.name.clone(), count: set.count, lease_id, inheritance };
         let deadline = now + set.shared.term.ending_max();
         Self {
             set,
@@ -114,7 +114,7 @@ impl Passing {
 
     /// Stops the renewals. When the grants expire, a node can win the slot without the state.
     pub(crate) fn unreserve(&self) {
-        self.set.update(|state, _| state.holder.unreserve(self.transfer.ticket));
+        self.set.update(|state, _| state.holder.unreserve(self.transfer.lease_id));
     }
 
     /// Returns whether another node wants the state, but its size or its form keeps it from there.
@@ -128,7 +128,7 @@ impl Passing {
     /// `first` is the next holder that `Lease::ending` has reported to the application, if any.
     pub(crate) fn finish(mut self, first: Option<NodeId>) {
         let set = self.set.clone();
-        let slot = self.transfer.ticket.slot;
+        let slot = self.transfer.lease_id.slot;
         self.first = first;
 
         if self.state_len().is_some() {
@@ -154,12 +154,12 @@ impl Passing {
     /// the deadline, returns `Failed` and goes on in a background task, unless the node leaves.
     async fn hand_over(mut self) -> End {
         let set = self.set.clone();
-        let ticket = self.transfer.ticket;
+        let lease_id = self.transfer.lease_id;
         if let Some(end) = self.offer_until_deadline().await {
-            return report(&set, ticket, end);
+            return report(&set, lease_id, end);
         }
         if set.shared.is_leaving() {
-            return report(&set, ticket, self.offer_to_the_end(|| false).await);
+            return report(&set, lease_id, self.offer_to_the_end(|| false).await);
         }
 
         let (heir, mut status) = self.failure.clone().unwrap_or_else(|| {
@@ -169,7 +169,7 @@ impl Passing {
         status.message.push_str("; the state is kept, and offered until the slot has a new holder");
         set.shared.runtime.spawn(async move {
             let end = self.offer_to_the_end(|| false).await;
-            _ = report(&self.set, ticket, end);
+            _ = report(&self.set, lease_id, end);
         });
         Err(HandOverError::Failed(heir, status.having_run()))
     }
@@ -295,7 +295,7 @@ impl Passing {
         }
 
         let (heirs, is_stalled) = self.set.read(|state, _| {
-            let slot = self.transfer.ticket.slot;
+            let slot = self.transfer.lease_id.slot;
             let mut owners = Vec::from_iter(self.set.owners(state, slot, usize::MAX));
             if self.resigns {
                 // By rank, two failing candidates would pass the slot between them for ever.
@@ -323,12 +323,12 @@ impl Passing {
 
     /// Offers the slot to this node, where it then stays for a while if a move has failed.
     async fn take_back(&self) -> Result<Outcome, Status> {
-        let Transfer { name, ticket, inheritance, .. } = &self.transfer;
+        let Transfer { name, lease_id, inheritance, .. } = &self.transfer;
         let set = &self.set;
-        let outcome = set.inherit(*ticket, inheritance.clone()).await?;
+        let outcome = set.inherit(*lease_id, inheritance.clone()).await?;
 
         let local = set.shared.runtime.id();
-        let slot = ticket.slot;
+        let slot = lease_id.slot;
         let time = self.stay;
         let stays = outcome == Outcome::Taken && time > set.shared.term.0;
         if stays && (self.is_local || self.failure.is_some()) {
@@ -428,32 +428,32 @@ impl Passing {
 
     /// Returns the size of the state in bytes, or `None` if the slot is passed on without state.
     fn state_len(&self) -> Option<u64> {
-        match &self.transfer.inheritance.cargo {
-            Cargo::State { bytes, .. } => Some(bytes.len() as u64),
-            Cargo::Nothing | Cargo::Pushed => None,
+        match &self.transfer.inheritance.handed_state {
+            HandedState::State { bytes, .. } => Some(bytes.len() as u64),
+            HandedState::Nothing | HandedState::Pushed => None,
         }
     }
 }
 
-impl Drop for Passing {
+impl Drop for PendingHandOver {
     fn drop(&mut self) {
-        self.set.update(|state, now| state.holder.release(now.mono, self.transfer.ticket));
+        self.set.update(|state, now| state.holder.release(now.mono, self.transfer.lease_id));
     }
 }
 
-/// Counts the `end` of the hand-over of the state of `ticket`, and logs a loss. Returns `end`.
-pub(crate) fn report(set: &Set, ticket: Ticket, end: End) -> End {
+/// Counts the `end` of the hand-over of the state of `lease_id`, and logs a loss. Returns `end`.
+pub(crate) fn report(set: &Set, lease_id: LeaseId, end: End) -> End {
     match &end {
         Ok(_) => set.shared.handed_over.add(1),
         Err(HandOverError::NoSuccessor) => set.shared.hand_overs_failed.add(1),
         Err(error) => {
             set.shared.hand_overs_failed.add(1);
-            log_loss(set, ticket.slot, error);
+            log_loss(set, lease_id.slot, error);
         }
     }
     end
 }
 
 pub(crate) fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
-    warnings::warn(set, slot, Trouble::HandOver(mem::discriminant(error)), error);
+    warnings::warn(set, slot, WarningKind::HandOver(mem::discriminant(error)), error);
 }

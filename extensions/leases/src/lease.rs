@@ -9,12 +9,12 @@ use chinwag::messages::{Described, Received};
 use chinwag::{NodeId, body};
 
 use crate::error::{HandOverError, InheritError};
-use crate::hand_over::{Passing, report};
-use crate::machine::Ticket;
-use crate::service::{Cargo, Inheritance};
+use crate::hand_over::{PendingHandOver, report};
+use crate::machine::LeaseId;
+use crate::service::{HandedState, Inheritance};
 use crate::set::Signal;
 use crate::slots::Slots;
-use crate::warnings::{self, Trouble};
+use crate::warnings::{self, WarningKind};
 
 /// The exclusive right to act for one slot. It is renewed until it is dropped or handed over.
 ///
@@ -30,9 +30,9 @@ use crate::warnings::{self, Trouble};
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
     slots: Slots,
-    ticket: Ticket,
+    lease_id: LeaseId,
     predecessor: Option<u64>,
-    cargo: Cargo,
+    handed_state: HandedState,
     /// The name of the first type for which `inherit` has failed, because the layouts differ.
     mismatch: Option<&'static str>,
     signal: Arc<Signal>,
@@ -42,23 +42,31 @@ pub struct Lease {
 impl Lease {
     pub(crate) fn new(
         slots: Slots,
-        ticket: Ticket,
-        Inheritance { predecessor, cargo }: Inheritance,
+        lease_id: LeaseId,
+        Inheritance { predecessor, handed_state }: Inheritance,
         signal: Arc<Signal>,
     ) -> Self {
-        Self { slots, ticket, predecessor, cargo, mismatch: None, signal, is_handed_over: false }
+        Self {
+            slots,
+            lease_id,
+            predecessor,
+            handed_state,
+            mismatch: None,
+            signal,
+            is_handed_over: false,
+        }
     }
 
     /// Returns the number of the slot.
     pub fn slot(&self) -> u32 {
-        self.ticket.slot
+        self.lease_id.slot
     }
 
     /// Returns the fencing token, which is higher than that of every earlier lease of the slot. A
     /// resource is safe from a paused holder if it refuses tokens below the highest one it has
     /// seen.
     pub fn token(&self) -> u64 {
-        self.ticket.token
+        self.lease_id.token
     }
 
     /// Returns the [token](Lease::token) of the lease that has passed the slot on to this one. No
@@ -73,7 +81,7 @@ impl Lease {
     /// Returns whether the lease is held now, according to the local clock. This is never true for
     /// two leases of one slot at once. Once it is false, it stays false.
     pub fn is_held(&self) -> bool {
-        self.slots.set().held(self.ticket.slot) == Some(self.ticket)
+        self.slots.set().held(self.lease_id.slot) == Some(self.lease_id)
     }
 
     /// Waits until the lease should be given up: another node should hold the slot, this node
@@ -109,9 +117,9 @@ impl Lease {
     /// # Errors
     /// [`InheritError`] if the state is not a valid `B`.
     pub fn inherit<B: Described>(&mut self) -> Result<Option<Received<B>>, InheritError> {
-        let state = self.cargo.decode::<B>();
+        let state = self.handed_state.decode::<B>();
         match state {
-            Ok(_) => self.cargo = Cargo::Nothing,
+            Ok(_) => self.handed_state = HandedState::Nothing,
             Err(InheritError::Layout(wanted)) => _ = self.mismatch.get_or_insert(wanted),
             Err(InheritError::Malformed(_)) => {}
         }
@@ -143,10 +151,12 @@ impl Lease {
     pub async fn hand_over<B: Described>(mut self, state: &B) -> Result<NodeId, HandOverError> {
         let fingerprint = body::fingerprint::<B>();
         match body::encode(state) {
-            Ok(bytes) => self.pass(Cargo::State { fingerprint, bytes }).hand_over_boxed().await,
+            Ok(bytes) => {
+                self.pass(HandedState::State { fingerprint, bytes }).hand_over_boxed().await
+            }
             Err(error) => {
-                drop(self.pass(Cargo::Nothing)); // a release, so that the next holder sees the loss
-                report(self.slots.set(), self.ticket, Err(error.into()))
+                drop(self.pass(HandedState::Nothing)); // a release, so that the next holder sees the loss
+                report(self.slots.set(), self.lease_id, Err(error.into()))
             }
         }
     }
@@ -161,32 +171,32 @@ impl Lease {
             format!(": it has another layout than `{wanted}`, so inherit the old type too")
         });
         let message = format!("inherited state was never taken{cause}");
-        warnings::warn(set, self.ticket.slot, Trouble::NeverTaken, message);
+        warnings::warn(set, self.lease_id.slot, WarningKind::NeverTaken, message);
     }
 
-    pub(crate) fn ticket(&self) -> Ticket {
-        self.ticket
+    pub(crate) fn lease_id(&self) -> LeaseId {
+        self.lease_id
     }
 
     /// Removes and returns the inherited state as it has arrived.
-    pub(crate) fn take_cargo(&mut self) -> Cargo {
-        match mem::replace(&mut self.cargo, Cargo::Nothing) {
-            state @ Cargo::State { .. } => state,
-            Cargo::Nothing | Cargo::Pushed => Cargo::Nothing,
+    pub(crate) fn take_handed_state(&mut self) -> HandedState {
+        match mem::replace(&mut self.handed_state, HandedState::Nothing) {
+            state @ HandedState::State { .. } => state,
+            HandedState::Nothing | HandedState::Pushed => HandedState::Nothing,
         }
     }
 
-    /// Stops holding the slot, and returns its hand-over with `cargo`.
-    pub(crate) fn pass(&mut self, cargo: Cargo) -> Passing {
+    /// Stops holding the slot, and returns its hand-over with `handed_state`.
+    pub(crate) fn pass(&mut self, handed_state: HandedState) -> PendingHandOver {
         self.is_handed_over = true;
-        let inheritance = Inheritance { predecessor: Some(self.ticket.token), cargo };
-        Passing::new(self.slots.set().clone(), self.ticket, inheritance)
+        let inheritance = Inheritance { predecessor: Some(self.lease_id.token), handed_state };
+        PendingHandOver::new(self.slots.set().clone(), self.lease_id, inheritance)
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if matches!(self.cargo, Cargo::State { .. }) {
+        if matches!(self.handed_state, HandedState::State { .. }) {
             self.warn_of_lost_state();
         }
 
@@ -196,8 +206,9 @@ impl Drop for Lease {
                 _ => None,
             };
             // A program that knows the next holder may have sent the state there itself.
-            let cargo = if next.is_some() { Cargo::Pushed } else { Cargo::Nothing };
-            self.pass(cargo).finish(next);
+            let handed_state =
+                if next.is_some() { HandedState::Pushed } else { HandedState::Nothing };
+            self.pass(handed_state).finish(next);
         }
     }
 }
@@ -205,7 +216,7 @@ impl Drop for Lease {
 impl fmt::Debug for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = &self.slots.set().name;
-        let Ticket { slot, token, .. } = &self.ticket;
+        let LeaseId { slot, token, .. } = &self.lease_id;
         f.debug_struct("Lease")
             .field("name", name)
             .field("slot", slot)

@@ -39,7 +39,7 @@ pub(crate) struct Marks {
 
 /// A node's part in the competition for one name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Role {
+pub(crate) struct Participation {
     /// Whether slots can be assigned to the node.
     pub(crate) is_candidate: bool,
     /// Whether the slots have their checkpoints in a store that is unready on this node.
@@ -58,7 +58,7 @@ impl Marks {
     }
 
     /// Returns the part of the metadata entry that announces `role`.
-    fn of(&self, role: Role) -> String {
+    fn of(&self, role: Participation) -> String {
         let first = if role.is_candidate { &self.competes } else { STALLED };
         let second = match role.leads {
             Some(true) => self.leads.as_str(),
@@ -74,7 +74,7 @@ impl Marks {
 pub(crate) fn announce(
     node: &Node,
     settings: u64,
-    names: &[(&Marks, Role)],
+    names: &[(&Marks, Participation)],
 ) -> Result<(), LeasesError> {
     if names.is_empty() {
         return Ok(node.remove_metadata_entry(KEY)?);

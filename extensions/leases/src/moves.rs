@@ -12,21 +12,21 @@ use chinwag::{Code, NodeId, Status};
 use tokio::sync::Notify;
 
 use crate::route::Router;
-use crate::search::{Findings, Tenant, search};
+use crate::search::{Findings, ReportedHolder, search};
 use crate::shared::lock;
 
 /// The monitors of one name's slots, by the node whose calls they watch.
 #[derive(Default)]
-pub(crate) struct Moves(Mutex<BTreeMap<NodeId, Weak<Monitor>>>);
+pub(crate) struct Moves(Mutex<BTreeMap<NodeId, Weak<MoveMonitor>>>);
 
 /// The task that repeats the searches for one node. Dropping it ends the task.
-struct Monitor {
-    board: Arc<Board>,
+struct MoveMonitor {
+    searches: Arc<SearchState>,
     task: JoinHandle<()>,
 }
 
-/// The state that a [`Monitor`] shares with its watches.
-struct Board {
+/// The state that a [`MoveMonitor`] shares with its watches.
+struct SearchState {
     /// The number of watches of each slot.
     slots: Mutex<BTreeMap<u32, usize>>,
     /// The result of the latest search, after the slots that it has covered, in order.
@@ -36,8 +36,8 @@ struct Board {
 }
 
 /// One call's interest in the holder of its slot.
-struct Watch {
-    monitor: Arc<Monitor>,
+struct MoveWatch {
+    monitor: Arc<MoveMonitor>,
     slot: u32,
     /// The time before which a search is too old, because the call's target was chosen later.
     since: Instant,
@@ -45,12 +45,12 @@ struct Watch {
 
 /// The way in which a call reacts to a move of its slot.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum MovePolicy {
     /// It ends at once, because it can be repeated.
-    None,
+    EndAtOnce,
     /// It waits for a former holder that still answers, because its result would be unknown
     /// otherwise. That node gets the time that a program has to give up an ending lease.
-    WhileAnswered,
+    WaitWhileAnswered,
 }
 
 /// Waits until a call to `peer` should end, because another node holds `slot`. Returns that node.
@@ -58,7 +58,7 @@ pub(crate) async fn successor(
     router: &Router,
     peer: NodeId,
     slot: u32,
-    patience: Patience,
+    policy: MovePolicy,
 ) -> NodeId {
     let term = router.term();
 
@@ -66,32 +66,34 @@ pub(crate) async fn successor(
     router.runtime().sleep(term.window()).await;
 
     let mut moved_at = None;
-    let decide = |findings: &Findings, tenant: Option<Tenant>| {
-        let tenant = tenant?;
-        if tenant.id == peer {
+    let decide = |findings: &Findings, reported: Option<ReportedHolder>| {
+        let reported = reported?;
+        if reported.id == peer {
             moved_at = None;
             return None;
         }
 
         let waited = findings.began.since(*moved_at.get_or_insert(findings.began));
         let is_due =
-            patience == Patience::None || findings.is_silent() || waited >= term.ending_max();
-        is_due.then_some(tenant.id)
+            policy == MovePolicy::EndAtOnce || findings.is_silent() || waited >= term.ending_max();
+        is_due.then_some(reported.id)
     };
-    Watch::new(router, peer, slot).until(decide).await
+    MoveWatch::new(router, peer, slot).until(decide).await
 }
 
 /// Waits until the lease of `holder` on `slot` is over. Returns the status of its subscriptions.
-pub(crate) async fn end_of_lease(router: &Router, holder: Tenant, slot: u32) -> Status {
-    let decide = |findings: &Findings, tenant: Option<Tenant>| match tenant {
-        Some(tenant) if tenant == holder => None,
-        Some(tenant) if tenant.id != holder.id => Some(format!("has moved to node {}", tenant.id)),
+pub(crate) async fn end_of_lease(router: &Router, holder: ReportedHolder, slot: u32) -> Status {
+    let decide = |findings: &Findings, reported: Option<ReportedHolder>| match reported {
+        Some(reported) if reported == holder => None,
+        Some(reported) if reported.id != holder.id => {
+            Some(format!("has moved to node {}", reported.id))
+        }
         // Silence shows nothing, and no other node has the slot yet.
         None if findings.failure.is_some() => None,
         _ => Some(format!("has lost its lease on node {}", holder.id)),
     };
 
-    let why = Watch::new(router, holder.id, slot).until(decide).await;
+    let why = MoveWatch::new(router, holder.id, slot).until(decide).await;
     let message = format!("the subscription has ended, because its slot {why}");
     Status::new(Code::Unavailable, message).having_run()
 }
@@ -102,34 +104,38 @@ pub(crate) fn moved(successor: NodeId) -> Status {
     Status::new(Code::Unavailable, message).having_run()
 }
 
-impl Watch {
+impl MoveWatch {
     fn new(router: &Router, peer: NodeId, slot: u32) -> Self {
         let since = router.runtime().now().mono;
         let mut monitors = lock(&router.moves().0);
         monitors.retain(|_, monitor| monitor.strong_count() > 0);
 
         if let Some(monitor) = monitors.get(&peer).and_then(Weak::upgrade) {
-            *lock(&monitor.board.slots).entry(slot).or_default() += 1;
+            *lock(&monitor.searches.slots).entry(slot).or_default() += 1;
             return Self { monitor, slot, since };
         }
 
         let slots = Mutex::new(BTreeMap::from([(slot, 1)]));
-        let board = Arc::new(Board { slots, latest: Mutex::default(), searched: Notify::new() });
-        let task = router.runtime().spawn(repeat_searches(router.clone(), peer, board.clone()));
-        let monitor = Arc::new(Monitor { board, task });
+        let searches =
+            Arc::new(SearchState { slots, latest: Mutex::default(), searched: Notify::new() });
+        let task = router.runtime().spawn(repeat_searches(router.clone(), peer, searches.clone()));
+        let monitor = Arc::new(MoveMonitor { searches, task });
         monitors.insert(peer, Arc::downgrade(&monitor));
         Self { monitor, slot, since }
     }
 
     /// Calls `decide` with each search and the slot's holder in it, until it returns a value.
-    async fn until<T>(self, mut decide: impl FnMut(&Findings, Option<Tenant>) -> Option<T>) -> T {
-        let board = &self.monitor.board;
+    async fn until<T>(
+        self,
+        mut decide: impl FnMut(&Findings, Option<ReportedHolder>) -> Option<T>,
+    ) -> T {
+        let searches = &self.monitor.searches;
         loop {
-            let searched = board.searched.notified();
-            if let Some((slots, findings)) = &*lock(&board.latest)
+            let searched = searches.searched.notified();
+            if let Some((slots, findings)) = &*lock(&searches.latest)
                 && findings.began >= self.since
                 && slots.binary_search(&self.slot).is_ok()
-                && let Some(value) = decide(findings, findings.tenants.get(&self.slot).copied())
+                && let Some(value) = decide(findings, findings.holders.get(&self.slot).copied())
             {
                 return value;
             }
@@ -138,21 +144,21 @@ impl Watch {
     }
 }
 
-async fn repeat_searches(router: Router, peer: NodeId, board: Arc<Board>) {
+async fn repeat_searches(router: Router, peer: NodeId, searches: Arc<SearchState>) {
     loop {
-        let slots = Vec::from_iter(lock(&board.slots).keys().copied());
+        let slots = Vec::from_iter(lock(&searches.slots).keys().copied());
         let findings = search(&router, peer, slots.clone(), Instant::FAR_FUTURE).await;
         let next_at = findings.began + router.term().window();
 
-        *lock(&board.latest) = Some((slots, findings));
-        board.searched.notify_waiters();
+        *lock(&searches.latest) = Some((slots, findings));
+        searches.searched.notify_waiters();
         router.runtime().sleep_until(next_at).await;
     }
 }
 
-impl Drop for Watch {
+impl Drop for MoveWatch {
     fn drop(&mut self) {
-        let mut slots = lock(&self.monitor.board.slots);
+        let mut slots = lock(&self.monitor.searches.slots);
         match slots.get_mut(&self.slot) {
             Some(count @ 2..) => *count -= 1,
             _ => _ = slots.remove(&self.slot),
@@ -160,7 +166,7 @@ impl Drop for Watch {
     }
 }
 
-impl Drop for Monitor {
+impl Drop for MoveMonitor {
     fn drop(&mut self) {
         self.task.abort();
     }

@@ -74,7 +74,7 @@ impl Operator {
         let now = self.0.runtime.now().mono;
         let grants = voter.iter().flat_map(|voter| voter.grants(now, &name.0));
         grants
-            .map(|(ticket, holder)| Grant { slot: ticket.slot, holder, token: ticket.token })
+            .map(|(lease_id, holder)| Grant { slot: lease_id.slot, holder, token: lease_id.token })
             .collect()
     }
 }

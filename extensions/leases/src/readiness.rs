@@ -19,9 +19,9 @@ use crate::shared::{LOG, Shared, ended, lock};
 pub(crate) const NO_MAJORITY: &str = "has not yet reached a majority of its own list of voters";
 
 /// The answer of each voter in force to one question.
-pub(crate) struct Survey(BTreeMap<NodeId, Result<VoterState, Status>>);
+pub(crate) struct VoterPoll(BTreeMap<NodeId, Result<VoterState, Status>>);
 
-/// The questions that a [`Survey`] asks each voter.
+/// The questions that a [`VoterPoll`] asks each voter.
 #[derive(Clone, Copy)]
 pub(crate) enum Questions {
     /// The voter is only asked for its state.
@@ -31,7 +31,7 @@ pub(crate) enum Questions {
     StateAndCounts,
 }
 
-impl Survey {
+impl VoterPoll {
     /// Asks every voter the `questions`.
     pub(crate) async fn take(shared: &Arc<Shared>, questions: Questions) -> Self {
         let checks_counts = matches!(questions, Questions::StateAndCounts);
@@ -184,7 +184,7 @@ pub(crate) fn conflict(shared: &Shared) -> Option<String> {
 
 /// The background task that asks the voters twice per term. That keeps the node stable, and its
 /// lists of voters, its condition `leases` and its gauges up to date.
-pub(crate) struct Monitor {
+pub(crate) struct VoterMonitor {
     shared: Arc<Shared>,
     voters: Gauge,
     answering: Gauge,
@@ -204,7 +204,7 @@ enum Problem {
     ClockSetBack,
 }
 
-impl Monitor {
+impl VoterMonitor {
     pub(crate) fn new(node: &Node, shared: Arc<Shared>) -> Result<Self, MetricError> {
         Ok(Self {
             shared,
@@ -230,18 +230,18 @@ impl Monitor {
         while let Some(runs) = voter_runs(&shared) {
             let began = runtime.now().mono;
             note_evictions(&shared);
-            let survey = Survey::take(&shared, questions).await;
-            self.record(&survey);
+            let poll = VoterPoll::take(&shared, questions).await;
+            self.record(&poll);
 
-            let missing = conflict(&shared).or_else(|| survey.missing(&shared));
+            let missing = conflict(&shared).or_else(|| poll.missing(&shared));
             let missing = missing.or_else(|| stalled(&shared));
 
-            // While the node is ready, the next survey is due within half a term of its contact.
+            // While the node is ready, the next poll is due within half a term of its contact.
             let contact_at =
                 if missing.is_none() { lock(&shared.quorum).contact_at() } else { None };
             let due = contact_at.map(|at| at.min(began) + term.0 / 2).unwrap_or_default();
 
-            let has_problem = missing.is_some() || survey.refusal().is_some();
+            let has_problem = missing.is_some() || poll.refusal().is_some();
             questions = if has_problem { Questions::StateAndCounts } else { Questions::State };
             match missing {
                 Some(why) => condition.set_waiting(why),
@@ -266,12 +266,12 @@ impl Monitor {
     }
 
     /// Sets the gauges, and logs each new problem of a voter.
-    fn record(&mut self, survey: &Survey) {
+    fn record(&mut self, poll: &VoterPoll) {
         let now = self.shared.runtime.now().mono;
-        self.record_lists(survey);
+        self.record_lists(poll);
 
         let before = std::mem::take(&mut self.problems);
-        for (id, answer) in &survey.0 {
+        for (id, answer) in &poll.0 {
             let known = before.get(id).copied();
             if let Some(problem) = self.diagnose(now, *id, answer, known) {
                 self.problems.insert(*id, problem);
@@ -280,7 +280,7 @@ impl Monitor {
     }
 
     /// Sets the gauges and the granting voters, and warns when the nodes' lists begin to differ.
-    fn record_lists(&self, Survey(answers): &Survey) {
+    fn record_lists(&self, VoterPoll(answers): &VoterPoll) {
         let lists = lock(&self.shared.quorum).lists().clone();
         if lists.len() > 1 && self.lists.get() <= 1 {
             let local = self.shared.runtime.id();
@@ -304,7 +304,7 @@ impl Monitor {
     }
 
     /// Returns the problem that `answer` shows for the voter `id`, if any, and logs it once.
-    /// `known` is the voter's problem in the survey before.
+    /// `known` is the voter's problem in the poll before.
     fn diagnose(
         &self,
         now: Instant,

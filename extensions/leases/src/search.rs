@@ -20,11 +20,11 @@ const ROUNDS_MAX: usize = 3;
 
 /// The least time for which an answer is awaited. With a short term, a guest can be further from a
 /// holder than the voters may be.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// A node that has said that it holds a slot.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Tenant {
+pub(crate) struct ReportedHolder {
     pub(crate) id: NodeId,
     /// The token of its lease. A node of release 0.2.0 does not tell it.
     pub(crate) token: Option<u64>,
@@ -37,7 +37,7 @@ pub(crate) struct Findings {
     /// The failure of the question to the first node, if that has not answered.
     pub(crate) failure: Option<Status>,
     /// The holders that were found, by slot.
-    pub(crate) tenants: BTreeMap<u32, Tenant>,
+    pub(crate) holders: BTreeMap<u32, ReportedHolder>,
 }
 
 impl Findings {
@@ -64,7 +64,7 @@ pub(crate) async fn search(
     deadline: Instant,
 ) -> Findings {
     let began = router.runtime().now().mono;
-    let mut findings = Findings { began, failure: None, tenants: BTreeMap::new() };
+    let mut findings = Findings { began, failure: None, holders: BTreeMap::new() };
     let mut asked = BTreeSet::from_iter(slots.iter().map(|slot| (first, *slot)));
     let mut questions = BTreeMap::from([(first, slots)]);
 
@@ -84,13 +84,15 @@ pub(crate) async fn search(
             let mut claims = answer.unwrap_or_default().into_iter();
             for slot in slots {
                 match claims.next().unwrap_or(Claim::Lacks(None)) {
-                    Claim::Holds(token) => _ = findings.tenants.insert(slot, Tenant { id, token }),
+                    Claim::Holds(token) => {
+                        _ = findings.holders.insert(slot, ReportedHolder { id, token })
+                    }
                     Claim::Lacks(hint) => unclaimed.push((slot, hint)),
                 }
             }
         }
 
-        unclaimed.retain(|(slot, _)| !findings.tenants.contains_key(slot));
+        unclaimed.retain(|(slot, _)| !findings.holders.contains_key(slot));
         questions = BTreeMap::new();
         for (slot, hint) in unclaimed {
             for id in router.likely_holders(slot, hint) {
@@ -111,8 +113,8 @@ async fn ask(
     deadline: Instant,
 ) -> Result<Vec<Claim>, Status> {
     // The question must not wait behind the calls whose fate depends on it.
-    let patience = (router.term().window() * 2).max(PATIENCE_MIN);
-    let options = CallOptions::new().timeout(patience).until(deadline).urgent();
+    let timeout = (router.term().window() * 2).max(TIMEOUT_MIN);
+    let options = CallOptions::new().timeout(timeout).until(deadline).urgent();
     let client = router.client::<Voting>(peer)?.with_options(options);
 
     let name = router.name().to_owned();

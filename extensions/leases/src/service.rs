@@ -9,7 +9,7 @@ use chinwag::{Bytes, Code, Context, NodeId, Status, View, body, message, service
 
 use crate::error::InheritError;
 use crate::limits::SLOTS_MAX;
-use crate::machine::{Answer, Request, Ticket, VoterList};
+use crate::machine::{Answer, LeaseId, Request, VoterList};
 use crate::readiness::NO_MAJORITY;
 use crate::set::Set;
 use crate::shared::{Shared, lock};
@@ -25,12 +25,13 @@ pub(crate) struct Ballot {
     request: Request,
 }
 
-/// A request that the receiver take over the slot of the sender's lease `ticket`.
+/// A request that the receiver take over the slot of the sender's lease `lease_id`.
 #[message(name = "transfer", reply = Outcome)]
 pub(crate) struct Transfer {
     pub(crate) name: String,
     pub(crate) count: u32,
-    pub(crate) ticket: Ticket,
+    #[layout(rename = "ticket")]
+    pub(crate) lease_id: LeaseId,
     pub(crate) inheritance: Inheritance,
 }
 
@@ -40,18 +41,19 @@ pub(crate) struct Transfer {
 pub(crate) struct Inheritance {
     /// The value of `Lease::predecessor`.
     pub(crate) predecessor: Option<u64>,
-    pub(crate) cargo: Cargo,
+    #[layout(rename = "cargo")]
+    pub(crate) handed_state: HandedState,
 }
 
 impl Inheritance {
     /// The inheritance of a lease on a vacant slot.
-    pub(crate) const NONE: Self = Self { predecessor: None, cargo: Cargo::Nothing };
+    pub(crate) const NONE: Self = Self { predecessor: None, handed_state: HandedState::Nothing };
 }
 
 /// The state, if any, that is handed over with a slot.
 #[message]
 #[derive(Clone)]
-pub(crate) enum Cargo {
+pub(crate) enum HandedState {
     Nothing,
     /// No state is attached, but the previous holder's application was told the next holder, and
     /// may have sent state there separately.
@@ -62,7 +64,7 @@ pub(crate) enum Cargo {
     },
 }
 
-impl Cargo {
+impl HandedState {
     /// Returns the state as a `B`, or `None` if there is no state.
     pub(crate) fn decode<B: Described>(&self) -> Result<Option<Received<B>>, InheritError> {
         let Self::State { fingerprint, bytes } = self else { return Ok(None) };
@@ -163,9 +165,9 @@ impl Voting {
 
     async fn transfer(&self, cx: &Context, transfer: View<Transfer>) -> Result<Outcome, Status> {
         member(cx)?;
-        let Transfer { name, count, ticket, inheritance } = transfer.into_owned()?;
+        let Transfer { name, count, lease_id, inheritance } = transfer.into_owned()?;
         match self.set(&name).filter(|set| set.count == count) {
-            Some(set) => set.inherit(ticket, inheritance).await,
+            Some(set) => set.inherit(lease_id, inheritance).await,
             None => Ok(Outcome::Declined),
         }
     }
@@ -193,7 +195,7 @@ impl Voting {
         };
 
         let holding = |slot| match set.held(slot) {
-            Some(ticket) => Holding::Held(ticket.token),
+            Some(lease_id) => Holding::Held(lease_id.token),
             None => Holding::NotHeld(set.hint(slot)),
         };
         let slots = ask.slots.iter().take(set.count as usize);

@@ -13,14 +13,14 @@ use chinwag::{Code, Node, NodeId, Status};
 use tokio::sync::{Notify, oneshot};
 
 use crate::conflict::{self, Conflicts};
-use crate::machine::{Holder, Takeover, Term, Ticket};
-use crate::marks::{Competitors, Marks, Role};
+use crate::machine::{Holder, LeaseId, Takeover, Term};
+use crate::marks::{Competitors, Marks, Participation};
 use crate::moves::Moves;
 use crate::needs::Needs;
 use crate::peers::Peers;
 use crate::service::{Candidacy, Inheritance, Outcome};
 use crate::shared::{Shared, lock};
-use crate::warnings::Trouble;
+use crate::warnings::WarningKind;
 
 pub(crate) struct Set {
     pub(crate) shared: Arc<Shared>,
@@ -68,9 +68,9 @@ pub(crate) struct State {
     /// or a lease.
     pub(crate) users: usize,
     /// The leases that this node has won and `Slots::next` has not returned yet.
-    pub(crate) untaken: BTreeMap<Ticket, Inheritance>,
+    pub(crate) untaken: BTreeMap<LeaseId, Inheritance>,
     /// The end notification of each lease that the program has.
-    pub(crate) signals: BTreeMap<Ticket, Arc<Signal>>,
+    pub(crate) signals: BTreeMap<LeaseId, Arc<Signal>>,
     /// Incoming hand-overs in progress, by slot, each with a sender for its outcome. The sender is
     /// dropped if the takeover fails.
     pub(crate) offers: BTreeMap<u32, (Inheritance, oneshot::Sender<Outcome>)>,
@@ -80,7 +80,7 @@ pub(crate) struct State {
     #[cfg(feature = "store")]
     pub(crate) has_saved_locally: bool,
     /// The troubles that were recently logged as warnings, each with its time.
-    pub(crate) warnings: Vec<(Trouble, Instant)>,
+    pub(crate) warnings: Vec<(WarningKind, Instant)>,
 }
 
 /// A one-time notification that tells the application that its lease is ending.
@@ -144,19 +144,19 @@ impl State {
     }
 
     /// Returns the role that this node announces, or `None` if it does not compete.
-    pub(crate) fn role(&self) -> Option<Role> {
+    pub(crate) fn role(&self) -> Option<Participation> {
         self.placement.map(|placement| self.role_with(placement))
     }
 
     /// Returns the role that this node has if it competes with `placement`.
-    pub(crate) fn role_with(&self, placement: Placement) -> Role {
+    pub(crate) fn role_with(&self, placement: Placement) -> Participation {
         let can_begin = self.placement.is_none() && self.needs.are_met() && !self.gives_way();
         let leads = match placement {
             Placement::Election => Some(self.leads),
             Placement::ByRank => None,
         };
         let is_candidate = can_begin || self.is_candidate();
-        Role { is_candidate, lacks_store: self.needs.lacks_store, leads }
+        Participation { is_candidate, lacks_store: self.needs.lacks_store, leads }
     }
 }
 
@@ -237,9 +237,9 @@ impl Set {
         !sets.get(&self.name).is_some_and(|set| Arc::ptr_eq(set, self))
     }
 
-    pub(crate) fn held(&self, slot: u32) -> Option<Ticket> {
-        let ticket = self.read(|state, now| state.holder.held(now, slot))?;
-        if self.shared.runtime.has_ended() { None } else { Some(ticket) }
+    pub(crate) fn held(&self, slot: u32) -> Option<LeaseId> {
+        let lease_id = self.read(|state, now| state.holder.held(now, slot))?;
+        if self.shared.runtime.has_ended() { None } else { Some(lease_id) }
     }
 
     /// Returns up to `count` candidates, [ranked] for `slot`. The first one should hold the slot.
@@ -350,7 +350,7 @@ impl Set {
     /// slot is in use here, or no quorum grants it.
     pub(crate) async fn inherit(
         &self,
-        before: Ticket,
+        before: LeaseId,
         inheritance: Inheritance,
     ) -> Result<Outcome, Status> {
         let (sender, outcome) = oneshot::channel();

@@ -18,7 +18,7 @@ use crate::error::LeasesError;
 use crate::keep::UnsavedAge;
 use crate::limits::OFFERS_LEN_MAX;
 use crate::machine::{Quorum, Term, Voter, VoterList};
-use crate::marks::{self, Role};
+use crate::marks::{self, Participation};
 use crate::service::{Settings, Voting};
 use crate::set::Set;
 
@@ -135,7 +135,7 @@ impl Shared {
         &self,
         node: &Node,
         sets: &Sets,
-        planned: Option<(&Set, Role)>,
+        planned: Option<(&Set, Participation)>,
     ) -> Result<(), LeasesError> {
         let mut names = Vec::new();
         for set in sets.values() {

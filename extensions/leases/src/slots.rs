@@ -129,14 +129,14 @@ impl Slots {
 
     /// Removes the first queued lease, if any, and returns it for the program.
     fn take_lease(&self, state: &mut State, now: Now) -> Option<Lease> {
-        let (ticket, inheritance) = state.untaken.pop_first()?;
+        let (lease_id, inheritance) = state.untaken.pop_first()?;
 
         // A lease that began to end in the queue had no signal to raise then.
-        let signal = state.signals.entry(ticket).or_default().clone();
-        if state.holder.is_ending(now, ticket) {
-            signal.raise(self.set().next_owner(state, ticket.slot));
+        let signal = state.signals.entry(lease_id).or_default().clone();
+        if state.holder.is_ending(now, lease_id) {
+            signal.raise(self.set().next_owner(state, lease_id.slot));
         }
-        Some(Lease::new(self.clone(), ticket, inheritance, signal))
+        Some(Lease::new(self.clone(), lease_id, inheritance, signal))
     }
 
     /// Returns the number of slots. They are numbered from 0.
@@ -167,8 +167,8 @@ impl Slots {
     pub fn check(&self, key: impl AsRef<[u8]>) -> Result<Held, NotHolder> {
         let set = self.set();
         let slot = self.slot_of(key);
-        if let Some(ticket) = set.held(slot) {
-            return Ok(Held { slot, token: ticket.token });
+        if let Some(lease_id) = set.held(slot) {
+            return Ok(Held { slot, token: lease_id.token });
         }
         Err(NotHolder { hint: set.hint(slot) })
     }

@@ -11,13 +11,13 @@ use chinwag::{NodeId, Status, Watch};
 use futures_lite::future::or;
 use tracing::{info, warn};
 
-use crate::hand_over::Passing;
-use crate::machine::{Answer, Event, Request, Ticket, Verdict, VoterState};
-use crate::marks::Role;
+use crate::hand_over::PendingHandOver;
+use crate::machine::{Answer, Event, LeaseId, Request, Verdict, VoterState};
+use crate::marks::Participation;
 use crate::needs::Change;
 use crate::peers;
 use crate::readiness::describe;
-use crate::service::{Candidacy, Cargo, Inheritance, Outcome, vote};
+use crate::service::{Candidacy, HandedState, Inheritance, Outcome, vote};
 use crate::set::{Placement, Set, Signal, State};
 use crate::shared::{LOG, lock};
 
@@ -26,7 +26,7 @@ struct Task {
     /// A description of each voter's latest reply, for use in log warnings.
     replies: Arc<Mutex<BTreeMap<NodeId, String>>>,
     /// This node's role at the end of the last step.
-    role: Option<Role>,
+    role: Option<Participation>,
     /// The number of held leases that this task has added to the node-wide `held` gauge.
     held: usize,
     /// The time since which this node has requested slots without winning one. It is moved into the
@@ -41,7 +41,7 @@ struct Task {
 struct Effects {
     signals: Vec<(Arc<Signal>, Option<NodeId>)>,
     /// Ending leases that the application never took, and that the task must pass on.
-    unused: Vec<(Ticket, Inheritance)>,
+    unused: Vec<(LeaseId, Inheritance)>,
     lapsed: Vec<u32>,
     overdue: Vec<u32>,
     requests: Vec<(NodeId, Request)>,
@@ -193,8 +193,8 @@ impl Task {
 
         // A program that has seen its lease ending may prepare a hand-over without a guard.
         let is_seen =
-            |ticket| signals.get(&ticket).is_some_and(|signal| signal.is_seen.load(Relaxed));
-        holder.extend(now, |ticket| !shared.is_drained.load(Relaxed) || is_seen(ticket));
+            |lease_id| signals.get(&lease_id).is_some_and(|signal| signal.is_seen.load(Relaxed));
+        holder.extend(now, |lease_id| !shared.is_drained.load(Relaxed) || is_seen(lease_id));
     }
 
     /// Updates whether the program asks for leases, and notes when a lease begins to wait in vain.
@@ -224,8 +224,8 @@ impl Task {
     fn update_role(&mut self, state: &mut State, now: Now, effects: &mut Effects) {
         let is_election = state.placement == Some(Placement::Election);
         let holder = &mut state.holder;
-        state.leads =
-            is_election && holder.held(now, 0).is_some_and(|ticket| !holder.is_ending(now, ticket));
+        state.leads = is_election
+            && holder.held(now, 0).is_some_and(|lease_id| !holder.is_ending(now, lease_id));
 
         let role = state.role();
         effects.has_new_role = role != self.role;
@@ -237,13 +237,13 @@ impl Task {
 
     fn apply(&mut self, state: &mut State, event: Event, effects: &mut Effects) {
         match event {
-            Event::Won(ticket) => self.queue_lease(state, ticket, Inheritance::NONE),
-            Event::Inherited(ticket) => match state.offers.remove(&ticket.slot) {
+            Event::Won(lease_id) => self.queue_lease(state, lease_id, Inheritance::NONE),
+            Event::Inherited(lease_id) => match state.offers.remove(&lease_id.slot) {
                 Some((inheritance, outcome)) => {
-                    self.queue_lease(state, ticket, inheritance);
+                    self.queue_lease(state, lease_id, inheritance);
                     _ = outcome.send(Outcome::Taken);
                 }
-                None => self.queue_lease(state, ticket, Inheritance::NONE),
+                None => self.queue_lease(state, lease_id, Inheritance::NONE),
             },
             Event::NotInherited(slot) => _ = state.offers.remove(&slot),
             Event::Superseded(slot) => {
@@ -251,23 +251,23 @@ impl Task {
                     _ = outcome.send(Outcome::Superseded);
                 }
             }
-            Event::Ending(ticket) => self.handle_ending(state, ticket, effects),
-            Event::Lapsed(ticket) => {
-                effects.lapsed.push(ticket.slot);
-                if !state.is_kept && state.untaken.remove(&ticket).is_some() {
-                    effects.unused.push((ticket, Inheritance::NONE));
+            Event::Ending(lease_id) => self.handle_ending(state, lease_id, effects),
+            Event::Lapsed(lease_id) => {
+                effects.lapsed.push(lease_id.slot);
+                if !state.is_kept && state.untaken.remove(&lease_id).is_some() {
+                    effects.unused.push((lease_id, Inheritance::NONE));
                 }
             }
-            Event::Overdue(ticket) => {
-                effects.overdue.push(ticket.slot);
-                state.untaken.remove(&ticket);
+            Event::Overdue(lease_id) => {
+                effects.overdue.push(lease_id.slot);
+                state.untaken.remove(&lease_id);
             }
         }
     }
 
     /// Queues a newly acquired lease until the application takes it with `Slots::next`.
-    fn queue_lease(&mut self, state: &mut State, ticket: Ticket, inheritance: Inheritance) {
-        state.untaken.insert(ticket, inheritance);
+    fn queue_lease(&mut self, state: &mut State, lease_id: LeaseId, inheritance: Inheritance) {
+        state.untaken.insert(lease_id, inheritance);
         state.has_held = true;
         self.set.shared.won.add(1);
         self.asking_since = None;
@@ -275,26 +275,26 @@ impl Task {
 
     /// Signals to the application that a lease is ending. A lease that it has not taken yet is
     /// passed on instead, unless the application needs it for the slot's state.
-    fn handle_ending(&self, state: &mut State, ticket: Ticket, effects: &mut Effects) {
-        let next = self.set.next_owner(state, ticket.slot);
-        if let Some(signal) = state.signals.get(&ticket) {
+    fn handle_ending(&self, state: &mut State, lease_id: LeaseId, effects: &mut Effects) {
+        let next = self.set.next_owner(state, lease_id.slot);
+        if let Some(signal) = state.signals.get(&lease_id) {
             effects.signals.push((signal.clone(), next));
         }
 
-        let Some(inheritance) = state.untaken.get(&ticket) else { return };
-        let stays_queued = match inheritance.cargo {
-            Cargo::Nothing => false,
+        let Some(inheritance) = state.untaken.get(&lease_id) else { return };
+        let stays_queued = match inheritance.handed_state {
+            HandedState::Nothing => false,
             // The state is with the application, which must get the lease for it.
-            Cargo::Pushed => !state.is_idle(),
-            Cargo::State { .. } if state.is_kept => true,
+            HandedState::Pushed => !state.is_idle(),
+            HandedState::State { .. } if state.is_kept => true,
             // If no node is left to take the state, the application may want to save it.
-            Cargo::State { .. } => {
+            HandedState::State { .. } => {
                 let has_withdrawn = state.placement.is_none() || !state.needs.are_met();
                 next.is_none() && has_withdrawn && state.users > 0
             }
         };
-        if !stays_queued && let Some(inheritance) = state.untaken.remove(&ticket) {
-            effects.unused.push((ticket, inheritance));
+        if !stays_queued && let Some(inheritance) = state.untaken.remove(&lease_id) {
+            effects.unused.push((lease_id, inheritance));
         }
     }
 
@@ -323,8 +323,8 @@ impl Task {
         for (signal, next) in effects.signals {
             signal.raise(next);
         }
-        for (ticket, inheritance) in effects.unused {
-            Passing::new(self.set.clone(), ticket, inheritance).finish(None);
+        for (lease_id, inheritance) in effects.unused {
+            PendingHandOver::new(self.set.clone(), lease_id, inheritance).finish(None);
         }
 
         for (voter, request) in effects.requests {

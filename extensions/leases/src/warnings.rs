@@ -11,7 +11,7 @@ use crate::shared::LOG;
 
 /// A kind of warning. Each kind has its own limit, so that one does not hide another.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum WarningKind {
     HandOver(Discriminant<HandOverError>),
     NeverTaken,
     NotEncoded,
@@ -45,15 +45,15 @@ impl fmt::Display for Step {
 
 /// Logs `message` about `slot`. A trouble often hits all slots of a node at once, so only the first
 /// of each kind in a term is a warning.
-pub(crate) fn warn(set: &Set, slot: u32, trouble: Trouble, message: impl fmt::Display) {
+pub(crate) fn warn(set: &Set, slot: u32, kind: WarningKind, message: impl fmt::Display) {
     let local = set.shared.runtime.id();
     let name = &set.name;
 
     let is_first = set.read(|State { warnings, .. }, now| {
         warnings.retain(|(_, at)| now.mono.since(*at) < set.shared.term.0);
-        let is_first = warnings.iter().all(|(other, _)| *other != trouble);
+        let is_first = warnings.iter().all(|(other, _)| *other != kind);
         if is_first {
-            warnings.push((trouble, now.mono));
+            warnings.push((kind, now.mono));
         }
         is_first
     });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chinwag_core::id::NodeId;
 use chinwag_core::time::{Instant, Now, WallTime};
-use chinwag_leases::machine::{Answer, Holder, Quorum, Request, Ticket, Voter, VoterList};
+use chinwag_leases::machine::{Answer, Holder, LeaseId, Quorum, Request, Voter, VoterList};
 
 use super::{SLOTS, T, TERM, W};
 
@@ -45,11 +45,11 @@ pub(super) struct Node {
     /// The time of the next poll of the voters.
     poll_at: Instant,
     /// The leases that the program has, and has not passed on.
-    pub(super) leases: Vec<Ticket>,
+    pub(super) leases: Vec<LeaseId>,
     /// The leases that the program has passed on and not released, each with the time of that.
-    pub(super) passed: Vec<(Ticket, Instant)>,
+    pub(super) passed: Vec<(LeaseId, Instant)>,
     /// The lease that the holder is to inherit, for each slot.
-    pub(super) heir_of: [Option<Ticket>; SLOTS as usize],
+    pub(super) heir_of: [Option<LeaseId>; SLOTS as usize],
 }
 
 /// A call to a voter that has not ended yet.

@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use chinwag_core::time::nanos;
-use chinwag_leases::machine::{Answer, Event, Request, Takeover, Ticket};
+use chinwag_leases::machine::{Answer, Event, LeaseId, Request, Takeover};
 
 use super::node::{Clock, Node, id};
 use super::{NODES, SLOTS, T, TERM, W};
@@ -75,10 +75,10 @@ pub struct World {
     /// Requests whose callers have given up, or that arrive again, with their callers and voters.
     strays: Vec<(usize, usize, Request)>,
     /// Leases that were passed on, and can be offered at any later time.
-    offered: Vec<Ticket>,
-    latest: [Option<Ticket>; SLOTS as usize],
+    offered: Vec<LeaseId>,
+    latest: [Option<LeaseId>; SLOTS as usize],
     /// The last lease of each slot that has lapsed.
-    lapsed: [Option<Ticket>; SLOTS as usize],
+    lapsed: [Option<LeaseId>; SLOTS as usize],
     starts: u64,
     pub(super) reached: Reached,
     /// Whether every request says that its sender is stable.
@@ -208,10 +208,10 @@ impl World {
         while let Some(event) = self.nodes[a].holder.poll_event() {
             log(|| format!("  node {a}: {event:?}"));
             match event {
-                Event::Won(ticket) | Event::Inherited(ticket) => self.begin(a, ticket, event),
+                Event::Won(lease_id) | Event::Inherited(lease_id) => self.begin(a, lease_id, event),
                 Event::Superseded(slot) => self.supersede(self.nodes[a].heir_of[slot as usize]),
-                Event::Lapsed(ticket) => {
-                    self.lapsed[ticket.slot as usize] = Some(ticket);
+                Event::Lapsed(lease_id) => {
+                    self.lapsed[lease_id.slot as usize] = Some(lease_id);
                     self.reached.lapsed += 1;
                 }
                 Event::NotInherited(_) | Event::Ending(_) | Event::Overdue(_) => {}
@@ -226,26 +226,26 @@ impl World {
         }
     }
 
-    fn begin(&mut self, a: usize, ticket: Ticket, event: Event) {
-        let before = self.latest[ticket.slot as usize].replace(ticket);
-        assert!(before.is_none_or(|it| it.token < ticket.token), "a token has not risen");
-        if event == Event::Inherited(ticket) {
-            let giver = self.nodes[a].heir_of[ticket.slot as usize];
+    fn begin(&mut self, a: usize, lease_id: LeaseId, event: Event) {
+        let before = self.latest[lease_id.slot as usize].replace(lease_id);
+        assert!(before.is_none_or(|it| it.token < lease_id.token), "a token has not risen");
+        if event == Event::Inherited(lease_id) {
+            let giver = self.nodes[a].heir_of[lease_id.slot as usize];
             assert_eq!(giver, before, "an heir has stale state");
             self.reached.inherited += 1;
         } else {
             assert!(self.may_lose || before.is_none(), "state was lost without need");
             self.reached.won += 1;
         }
-        self.nodes[a].leases.push(ticket);
+        self.nodes[a].leases.push(lease_id);
     }
 
-    fn supersede(&mut self, offered: Option<Ticket>) {
+    fn supersede(&mut self, offered: Option<LeaseId>) {
         assert!(!self.latest.contains(&offered), "the latest state was refused as outdated");
         self.reached.superseded += 1;
     }
 
-    fn held(&mut self, slot: u32) -> impl Iterator<Item = (usize, Ticket)> {
+    fn held(&mut self, slot: u32) -> impl Iterator<Item = (usize, LeaseId)> {
         let nodes = self.nodes.iter_mut().enumerate();
         nodes.filter_map(move |(host, it)| Some((host, it.holder.held(it.clock.now, slot)?)))
     }
@@ -259,42 +259,42 @@ impl World {
     pub(super) fn release(&mut self, host: usize, choice: usize) {
         let node = &mut self.nodes[host];
         let all: Vec<_> = node.passed.iter().map(|it| it.0).chain(node.leases.clone()).collect();
-        if let Some(&ticket) = pick(&all, choice) {
-            node.leases.retain(|it| *it != ticket);
-            node.passed.retain(|it| it.0 != ticket);
-            node.holder.release(node.clock.now.mono, ticket);
+        if let Some(&lease_id) = pick(&all, choice) {
+            node.leases.retain(|it| *it != lease_id);
+            node.passed.retain(|it| it.0 != lease_id);
+            node.holder.release(node.clock.now.mono, lease_id);
         }
     }
 
     /// Passes the newest lease of `giver` on, and offers it to `heir`.
     pub fn pass(&mut self, giver: usize, heir: usize) {
         let node = &mut self.nodes[giver];
-        let Some(ticket) = node.leases.pop() else { return };
-        node.holder.pass(ticket);
-        node.passed.push((ticket, node.clock.now.mono));
-        keep(&mut self.offered, ticket);
-        self.offer(heir, ticket);
+        let Some(lease_id) = node.leases.pop() else { return };
+        node.holder.pass(lease_id);
+        node.passed.push((lease_id, node.clock.now.mono));
+        keep(&mut self.offered, lease_id);
+        self.offer(heir, lease_id);
     }
 
     /// Stops renewing the leases that `host` has passed on.
     pub(super) fn unreserve(&mut self, host: usize) {
         let node = &mut self.nodes[host];
-        node.passed.iter().for_each(|(ticket, _)| node.holder.unreserve(*ticket));
+        node.passed.iter().for_each(|(lease_id, _)| node.holder.unreserve(*lease_id));
     }
 
     /// Offers `heir` one of the leases that were ever passed on, counted from the newest.
     pub fn repeat_offer(&mut self, heir: usize, choice: usize) {
-        if let Some(&ticket) = pick(&self.offered, choice) {
-            self.offer(heir, ticket);
+        if let Some(&lease_id) = pick(&self.offered, choice) {
+            self.offer(heir, lease_id);
         }
     }
 
-    fn offer(&mut self, heir: usize, ticket: Ticket) {
+    fn offer(&mut self, heir: usize, lease_id: LeaseId) {
         self.advance(heir);
         let node = &mut self.nodes[heir];
-        match node.holder.inherit(node.clock.now.mono, ticket) {
-            Takeover::Begun => node.heir_of[ticket.slot as usize] = Some(ticket),
-            Takeover::Done | Takeover::Superseded => self.supersede(Some(ticket)),
+        match node.holder.inherit(node.clock.now.mono, lease_id) {
+            Takeover::Begun => node.heir_of[lease_id.slot as usize] = Some(lease_id),
+            Takeover::Done | Takeover::Superseded => self.supersede(Some(lease_id)),
             Takeover::Busy => {}
         }
     }
@@ -334,23 +334,23 @@ impl World {
         }
         if !self.ignores_endings {
             let ending = node.leases.extract_if(.., |it| node.holder.is_ending(now, *it));
-            node.passed.extend(ending.map(|ticket| (ticket, now.mono)));
+            node.passed.extend(ending.map(|lease_id| (lease_id, now.mono)));
         }
-        for (ticket, since) in mem::take(&mut node.passed) {
+        for (lease_id, since) in mem::take(&mut node.passed) {
             let node = &mut self.nodes[a];
-            if !latest.contains(&Some(ticket)) {
-                node.holder.release(now.mono, ticket);
+            if !latest.contains(&Some(lease_id)) {
+                node.holder.release(now.mono, lease_id);
                 continue;
             }
-            node.passed.push((ticket, since));
+            node.passed.push((lease_id, since));
             if now.mono < since + TERM.ending_max() {
-                node.holder.pass(ticket);
+                node.holder.pass(lease_id);
             } else {
-                node.holder.unreserve(ticket);
+                node.holder.unreserve(lease_id);
             }
             // Between two offers, the heir has time for an attempt of its own.
             let is_due = (now.mono.as_nanos() / nanos(W)).is_multiple_of(4) || now.mono == since;
-            heir.into_iter().filter(|_| is_due).for_each(|heir| self.offer(heir, ticket));
+            heir.into_iter().filter(|_| is_due).for_each(|heir| self.offer(heir, lease_id));
         }
     }
 

@@ -14,9 +14,9 @@ use chinwag::server::StreamHandler;
 
 use super::SlotClient;
 use crate::error::NotHolder;
-use crate::moves::{self, Patience};
+use crate::moves::{self, MovePolicy};
 use crate::retries::{Retries, has_missed_holder};
-use crate::search::{Tenant, search};
+use crate::search::{ReportedHolder, search};
 use crate::shared::ended;
 
 /// A streaming call that no handler has accepted yet.
@@ -66,7 +66,7 @@ impl<S: StreamHandler<M>, M: Streaming> Opening<S, M> {
         })
     }
 
-    async fn find_holder(&mut self) -> Option<Tenant> {
+    async fn find_holder(&mut self) -> Option<ReportedHolder> {
         let SlotClient { router, slot, .. } = &self.client;
         let first = router.target(*slot, None)?.peer;
         let findings = search(router, first, vec![*slot], self.retries.deadline).await;
@@ -75,7 +75,7 @@ impl<S: StreamHandler<M>, M: Streaming> Opening<S, M> {
             Some(status) => self.retries.note_failure(first, status),
             None => self.retries.note_failure(first, NotHolder::default()),
         }
-        findings.tenants.get(slot).copied()
+        findings.holders.get(slot).copied()
     }
 
     /// Waits until the next attempt is due, or fails if no time is left for one.
@@ -93,14 +93,16 @@ impl<S: StreamHandler<M>, M: Streaming> Opening<S, M> {
     }
 
     /// Makes `call` end when its slot leaves `holder`, and go elsewhere if `holder` refuses it.
-    fn follow(mut self, call: StreamCall<M>, holder: Tenant) -> StreamCall<M> {
+    fn follow(mut self, call: StreamCall<M>, holder: ReportedHolder) -> StreamCall<M> {
         let router = self.client.router.clone();
         let slot = self.client.slot;
         let call = call.end_when(Box::pin(async move {
             if M::IS_SUBSCRIPTION {
                 return moves::end_of_lease(&router, holder, slot).await;
             }
-            moves::moved(moves::successor(&router, holder.id, slot, Patience::WhileAnswered).await)
+            moves::moved(
+                moves::successor(&router, holder.id, slot, MovePolicy::WaitWhileAnswered).await,
+            )
         }));
 
         // An upload cannot move, because the chunks that it has sent would be lost.

@@ -23,15 +23,15 @@ pub(super) enum Need {
 #[derive(Default)]
 pub(super) struct Changes {
     /// The changes that the next save covers.
-    next: Batch,
+    next: SaveBatch,
     /// The changes that the running save covers.
-    saving: Batch,
+    saving: SaveBatch,
     is_last_call: bool,
 }
 
 /// The changes that share a save.
 #[derive(Default)]
-struct Batch {
+struct SaveBatch {
     /// The time of the oldest change, or `None` if there is no change.
     since: Option<Instant>,
     commits: Vec<oneshot::Sender<Confirmation>>,
@@ -62,7 +62,7 @@ impl Changes {
 
     /// Ends the running save, and gives `confirmation` to its commits. Returns their number.
     pub(super) fn end_save(&mut self, is_saved: bool, confirmation: &Confirmation) -> usize {
-        let Batch { since, commits } = mem::take(&mut self.saving);
+        let SaveBatch { since, commits } = mem::take(&mut self.saving);
         if !is_saved {
             self.next.since = since.or(self.next.since);
         }
@@ -82,8 +82,8 @@ impl Changes {
 
     /// Fails the waiting commits, and forgets all changes, because the state is no longer here.
     pub(super) fn clear(&mut self) {
-        self.next = Batch::default();
-        self.saving = Batch::default();
+        self.next = SaveBatch::default();
+        self.saving = SaveBatch::default();
     }
 
     pub(super) fn need(&self) -> Need {

@@ -10,9 +10,9 @@ use chinwag::{Bytes, NodeRuntime};
 
 use super::traffic::Traffic;
 use crate::error::BoxError;
-use crate::machine::{Term, Ticket};
+use crate::machine::{LeaseId, Term};
 use crate::set::Set;
-use crate::warnings::{self, Trouble};
+use crate::warnings::{self, WarningKind};
 
 /// A place for the [checkpoints](crate::Slots::keep_with_checkpoints) of slots. With the feature
 /// `store`, the `Store` of `chinwag-store` is one.
@@ -81,12 +81,12 @@ pub trait Checkpoints: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct LeaseInfo {
     set: Arc<Set>,
-    ticket: Ticket,
+    lease_id: LeaseId,
 }
 
 impl LeaseInfo {
-    pub(super) fn new(set: Arc<Set>, ticket: Ticket) -> Self {
-        Self { set, ticket }
+    pub(super) fn new(set: Arc<Set>, lease_id: LeaseId) -> Self {
+        Self { set, lease_id }
     }
 
     /// Returns the name of the slots.
@@ -101,16 +101,16 @@ impl LeaseInfo {
 
     /// Returns the number of the slot.
     pub fn slot(&self) -> u32 {
-        self.ticket.slot
+        self.lease_id.slot
     }
 
     /// Returns the [fencing token](crate::Lease::token).
     pub fn token(&self) -> u64 {
-        self.ticket.token
+        self.lease_id.token
     }
 
     pub(super) fn is_held(&self) -> bool {
-        self.set.held(self.ticket.slot) == Some(self.ticket)
+        self.set.held(self.lease_id.slot) == Some(self.lease_id)
     }
 
     /// Returns whether the node leaves in good order.
@@ -122,8 +122,8 @@ impl LeaseInfo {
         &self.set
     }
 
-    pub(super) fn ticket(&self) -> Ticket {
-        self.ticket
+    pub(super) fn lease_id(&self) -> LeaseId {
+        self.lease_id
     }
 
     pub(super) fn runtime(&self) -> &NodeRuntime {
@@ -134,8 +134,8 @@ impl LeaseInfo {
         self.set.shared.term
     }
 
-    pub(super) fn warn(&self, trouble: Trouble, message: impl fmt::Display) {
-        warnings::warn(&self.set, self.ticket.slot, trouble, message);
+    pub(super) fn warn(&self, kind: WarningKind, message: impl fmt::Display) {
+        warnings::warn(&self.set, self.lease_id.slot, kind, message);
     }
 }
 
@@ -170,21 +170,21 @@ pub(super) struct Checkpointing {
     pub(super) traffic: Traffic,
 }
 
-type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send + 'a>>;
+type CallKind<'a, T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send + 'a>>;
 
 /// [`Checkpoints`] as a trait object.
 pub(super) trait AnyCheckpoints: Any + Send + Sync {
-    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> Call<'a, ()>;
+    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> CallKind<'a, ()>;
 
-    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> Call<'a, Option<Bytes>>;
+    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> CallKind<'a, Option<Bytes>>;
 }
 
 impl<C: Checkpoints> AnyCheckpoints for C {
-    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> Call<'a, ()> {
+    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> CallKind<'a, ()> {
         Box::pin(Checkpoints::save(self, lease, number, state))
     }
 
-    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> Call<'a, Option<Bytes>> {
+    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> CallKind<'a, Option<Bytes>> {
         Box::pin(Checkpoints::load(self, lease))
     }
 }

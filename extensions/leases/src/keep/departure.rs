@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_lite::future::or;
 
 use super::cell::Cell;
-use super::health::Health;
+use super::health::SlotsCondition;
 use super::saver::Saving;
 use crate::error::HandOverError;
-use crate::hand_over::{self, End, Passing};
+use crate::hand_over::{self, End, PendingHandOver};
 
 /// The time after which a state is saved although its hand-over goes on. Without a majority of the
 /// voters, that can last until a leave has no time left, or the next holder has loaded.
@@ -32,8 +32,8 @@ pub(super) enum Fallback {
 /// A state that is being passed on. Dropping this releases the slot, and reports a loss.
 pub(super) struct Departure<'a> {
     cell: &'a Cell,
-    health: &'a Health,
-    passing: Passing,
+    health: &'a SlotsCondition,
+    passing: PendingHandOver,
     fallback: Fallback,
     has_arrived: bool,
 }
@@ -41,8 +41,8 @@ pub(super) struct Departure<'a> {
 impl<'a> Departure<'a> {
     pub(super) fn new(
         cell: &'a Cell,
-        health: &'a Health,
-        passing: Passing,
+        health: &'a SlotsCondition,
+        passing: PendingHandOver,
         fallback: Fallback,
     ) -> Self {
         Self { cell, health, passing, fallback, has_arrived: false }
@@ -59,7 +59,7 @@ impl<'a> Departure<'a> {
         };
         let end = or(self.offer_while_unsaved(), call_soon).await;
 
-        match hand_over::report(lease.set(), lease.ticket(), end) {
+        match hand_over::report(lease.set(), lease.lease_id(), end) {
             Ok(_) => self.arrive().await,
             Err(error @ HandOverError::NoSuccessor)
                 if matches!(self.fallback, Fallback::Nothing) =>

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chinwag::node_runtime::JoinHandle;
 
 use super::cell::{self, Cell, Cells};
-use super::health::{Health, UnsavedAge};
+use super::health::{SlotsCondition, UnsavedAge};
 use super::keeper::Keeper;
 use super::loader::Loader;
 use crate::error::{LeasesError, NotHolder};
@@ -17,7 +17,7 @@ pub(super) struct Handle {
     pub(super) slots: Slots,
     pub(super) cells: Arc<Cells>,
     pub(super) has_checkpoints: bool,
-    health: Arc<Health>,
+    health: Arc<SlotsCondition>,
     keeper: JoinHandle<()>,
 }
 
@@ -52,7 +52,7 @@ impl Handle {
             super::store::follow_readiness(set, store);
         }
 
-        let health = Arc::new(Health::new(&node, &set.name));
+        let health = Arc::new(SlotsCondition::new(&node, &set.name));
         let keeper =
             Keeper { slots: slots.clone(), cells: cells.clone(), loader, health: health.clone() };
         let running = Arc::new(keeper).run(node.leaving(), guard.map(Arc::new));

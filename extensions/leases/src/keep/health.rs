@@ -13,13 +13,13 @@ use chinwag::monitoring::{Condition, Gauge};
 use super::cell::Cells;
 use super::checkpoints::LeaseInfo;
 use crate::shared::{Shared, lock};
-use crate::warnings::Trouble;
+use crate::warnings::WarningKind;
 
 /// The time between two updates of [`UnsavedAge`], which counts whole seconds.
 const AGE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The condition `slots NAME`, which waits while the state of any slot cannot be read.
-pub(super) struct Health {
+pub(super) struct SlotsCondition {
     condition: Condition,
     /// The reason for each such slot, by its number and the token of its lease.
     unreadable: Mutex<BTreeMap<(u32, u64), String>>,
@@ -27,11 +27,11 @@ pub(super) struct Health {
 
 /// A guard for one load, which can keep the node unready until it is dropped.
 pub(super) struct Reading<'a> {
-    health: &'a Health,
+    health: &'a SlotsCondition,
     key: (u32, u64),
 }
 
-impl Health {
+impl SlotsCondition {
     pub(super) fn new(node: &Node, name: &str) -> Self {
         let condition = node.condition(format!("slots {}", printable(name)));
         condition.set_ready();
@@ -56,7 +56,7 @@ impl Health {
             self.condition.fail_leave(printable(&message));
         }
         if !has_ended {
-            lease.warn(Trouble::Unsaved, message);
+            lease.warn(WarningKind::Unsaved, message);
         }
     }
 

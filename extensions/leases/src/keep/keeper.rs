@@ -8,20 +8,20 @@ use futures_lite::future::or;
 use super::cell::{Cell, Cells};
 use super::checkpoints::LeaseInfo;
 use super::departure::{Departure, Fallback};
-use super::health::Health;
+use super::health::SlotsCondition;
 use super::loader::Loader;
 use super::saver::Saver;
-use super::state::{cargo_of, cbor_in};
+use super::state::{cbor_in, handed_state_of};
 use crate::lease::Lease;
-use crate::service::Cargo;
+use crate::service::HandedState;
 use crate::slots::{Held, Slots};
-use crate::warnings::Trouble;
+use crate::warnings::WarningKind;
 
 pub(super) struct Keeper {
     pub(super) slots: Slots,
     pub(super) cells: Arc<Cells>,
     pub(super) loader: Loader,
-    pub(super) health: Arc<Health>,
+    pub(super) health: Arc<SlotsCondition>,
 }
 
 impl Keeper {
@@ -48,61 +48,66 @@ impl Keeper {
     /// Serves the slot of `lease` until that is ending, and then passes the slot's state on.
     async fn hold(self: Arc<Self>, mut lease: Lease, guard: Option<Arc<WorkGuard>>) {
         let set = self.slots.set();
-        let filed = self.cells.add(LeaseInfo::new(set.clone(), lease.ticket()));
+        let filed = self.cells.add(LeaseInfo::new(set.clone(), lease.lease_id()));
         let cell = &filed.cell;
         let checkpointing = self.loader.checkpointing.clone();
         let saving =
             checkpointing.map(|it| Saver::spawn(cell.clone(), it, self.health.clone(), guard));
 
         // `serve` comes first, so that even an ending lease opens its state, and can save it.
-        let mut cargo = lease.take_cargo();
-        or(self.serve(cell, lease.predecessor(), &mut cargo), lease.ending()).await;
+        let mut handed_state = lease.take_handed_state();
+        or(self.serve(cell, lease.predecessor(), &mut handed_state), lease.ending()).await;
 
         let closed = cell.close();
         finish_commits(cell).await;
 
         let mut fallback = saving.map_or(Fallback::Nothing, Fallback::Save);
         let passing = match closed {
-            Ok(Some(bytes)) => lease.pass(cargo_of(bytes)),
+            Ok(Some(bytes)) => lease.pass(handed_state_of(bytes)),
             // The state of a program without `keep` moves on unchanged.
-            Ok(None) if matches!(cargo, Cargo::State { .. }) => {
+            Ok(None) if matches!(handed_state, HandedState::State { .. }) => {
                 if self.loader.checkpointing.is_some() {
                     fallback = Fallback::Unsavable;
                 }
-                lease.pass(cargo.clone())
+                lease.pass(handed_state.clone())
             }
-            Ok(None) => return lease.pass(Cargo::Nothing).finish(None),
+            Ok(None) => return lease.pass(HandedState::Nothing).finish(None),
             Err(error) => {
                 set.shared.hand_overs_failed.add(1);
                 let message = format!("a slot cannot move to another node: {error}");
-                cell.lease.warn(Trouble::NotEncoded, message);
-                lease.pass(Cargo::Pushed).only_to_this_node()
+                cell.lease.warn(WarningKind::NotEncoded, message);
+                lease.pass(HandedState::Pushed).only_to_this_node()
             }
         };
 
-        drop(cargo);
+        drop(handed_state);
         Departure::new(cell, &self.health, passing, fallback).run().await;
     }
 
     /// Loads the state of `cell`, and loads it again whenever a panic has discarded it. Never ends.
     /// `predecessor` is the token of the lease that has passed the slot on.
-    async fn serve<T>(&self, cell: &Cell, predecessor: Option<u64>, cargo: &mut Cargo) -> T {
-        if let Some(bytes) = cbor_in(cargo) {
+    async fn serve<T>(
+        &self,
+        cell: &Cell,
+        predecessor: Option<u64>,
+        handed_state: &mut HandedState,
+    ) -> T {
+        if let Some(bytes) = cbor_in(handed_state) {
             cell.receive(bytes.clone());
         }
 
         let slot = cell.lease.slot();
         let earlier = predecessor.and_then(|token| self.cells.get(Held { slot, token }));
         if !earlier.is_some_and(|earlier| cell.open_stranded(&earlier)) {
-            cell.open(self.loader.load(&cell.lease, &self.health, cargo).await);
+            cell.open(self.loader.load(&cell.lease, &self.health, handed_state).await);
         }
 
         loop {
             cell.emptied().await;
             let message = "a closure that changes the state has panicked, so the slot loads again";
-            cell.lease.warn(Trouble::Spoiled, message);
+            cell.lease.warn(WarningKind::Spoiled, message);
 
-            cell.open(self.loader.load(&cell.lease, &self.health, cargo).await);
+            cell.open(self.loader.load(&cell.lease, &self.health, handed_state).await);
         }
     }
 }
@@ -117,7 +122,7 @@ async fn finish_commits(cell: &Cell) {
 
     while cell.has_commits() && lease.is_held() && runtime.now().mono < deadline {
         let until = deadline + term.window() * 2;
-        lease.set().update(|state, _| state.holder.extend_until(lease.ticket(), until));
+        lease.set().update(|state, _| state.holder.extend_until(lease.lease_id(), until));
         _ = runtime.timeout(term.window() / 2, cell.commits_ended()).await;
     }
     cell.fail_commits();

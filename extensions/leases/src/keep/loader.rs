@@ -10,12 +10,12 @@ use chinwag::runtime::BoxFuture;
 use super::attempt::{catching, until_done};
 use super::cell::Loaded;
 use super::checkpoints::{Checkpointing, LeaseInfo, Unreadable};
-use super::health::{Health, Reading};
+use super::health::{Reading, SlotsCondition};
 use super::loading::{Loading, Offer, warn_of_dropped_field};
-use super::state::{AnyState, Decoded, cargo_of, cbor_in};
-use super::traffic::Call;
+use super::state::{AnyState, Decoded, cbor_in, handed_state_of};
+use super::traffic::CallKind;
 use crate::error::BoxError;
-use crate::service::Cargo;
+use crate::service::HandedState;
 use crate::warnings::Step;
 
 type Made = Result<Box<dyn AnyState>, BoxError>;
@@ -29,22 +29,23 @@ pub(super) struct Loader {
 }
 
 impl Loader {
-    /// Returns the state in `cargo`, else the checkpoint, else the result of the program's `load`.
-    /// Repeats a step that fails, because the next one would give an older state.
+    /// Returns the state in `handed_state`, else the checkpoint, else the result of the program's
+    /// `load`. Repeats a step that fails, because the next one would give an older state.
     ///
-    /// `cargo` is emptied only at the end, so that it can be passed on if the lease ends first.
+    /// `handed_state` is emptied only at the end, so that it can be passed on if the lease ends
+    /// first.
     pub(super) async fn load(
         &self,
         lease: &LeaseInfo,
-        health: &Health,
-        cargo: &mut Cargo,
+        health: &SlotsCondition,
+        handed_state: &mut HandedState,
     ) -> Loaded {
         let reading = health.reading(lease);
 
-        if matches!(cargo, Cargo::State { .. }) {
-            let read = || self.read(lease, &reading, cargo);
+        if matches!(handed_state, HandedState::State { .. }) {
+            let read = || self.read(lease, &reading, handed_state);
             let Loaded { state, .. } = until_done(lease, Step::ReadState, read).await;
-            *cargo = Cargo::Nothing;
+            *handed_state = HandedState::Nothing;
             return Loaded { state, is_unsaved: true };
         }
 
@@ -63,8 +64,8 @@ impl Loader {
         reading: &Reading<'_>,
         Checkpointing { checkpoints, traffic, .. }: &Checkpointing,
     ) -> Result<Option<Loaded>, BoxError> {
-        let turn = traffic.turn(Call::Load, None).await;
-        let bytes = match turn.run(checkpoints.load(lease)).await {
+        let permit = traffic.permit(CallKind::Load, None).await;
+        let bytes = match permit.run(checkpoints.load(lease)).await {
             Ok(Some(bytes)) => bytes,
             Ok(None) => return Ok(None),
             Err(error) => {
@@ -76,17 +77,18 @@ impl Loader {
         };
 
         traffic.note_len(bytes.len());
-        self.read(lease, reading, &cargo_of(bytes)).await.map(Some)
+        self.read(lease, reading, &handed_state_of(bytes)).await.map(Some)
     }
 
-    /// Returns the state in `cargo`, which the program's `load` may convert. It is unsaved if so.
+    /// Returns the state in `handed_state`, which the program's `load` may convert. It is unsaved
+    /// if so.
     async fn read(
         &self,
         lease: &LeaseInfo,
         reading: &Reading<'_>,
-        cargo: &Cargo,
+        handed_state: &HandedState,
     ) -> Result<Loaded, BoxError> {
-        let decoded = match cbor_in(cargo) {
+        let decoded = match cbor_in(handed_state) {
             Some(bytes) => (self.decode)(bytes),
             None => Err("its holder did not use `keep`".into()),
         };
@@ -94,14 +96,14 @@ impl Loader {
         match decoded {
             Ok(Decoded { state, ignored_field: None }) => Ok(Loaded { state, is_unsaved: false }),
             Ok(Decoded { state, ignored_field: Some(field) }) => {
-                let offer = Offer::PartlyRead(cargo.clone());
+                let offer = Offer::PartlyRead(handed_state.clone());
                 self.convert(lease, offer).await.or_else(|outcome| {
                     warn_of_dropped_field(lease, &field, &outcome);
                     Ok(Loaded { state, is_unsaved: false })
                 })
             }
             Err(why) => {
-                let offer = Offer::Unreadable(cargo.clone());
+                let offer = Offer::Unreadable(handed_state.clone());
                 self.convert(lease, offer).await.map_err(|outcome| {
                     let message = format!("its state has another type, and {outcome}: {why}");
                     reading.fail(&message);

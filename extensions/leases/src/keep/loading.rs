@@ -11,16 +11,16 @@ use chinwag::messages::{Described, Received};
 use super::checkpoints::LeaseInfo;
 use super::state::cbor_in;
 use crate::error::InheritError;
-use crate::service::Cargo;
-use crate::warnings::Trouble;
+use crate::service::HandedState;
+use crate::warnings::WarningKind;
 
 /// The state that a call of `load` may inherit.
 pub(super) enum Offer {
     Nothing,
     /// A state that the program's own type cannot read.
-    Unreadable(Cargo),
+    Unreadable(HandedState),
     /// A state that the program's own type reads, but without some of its fields.
-    PartlyRead(Cargo),
+    PartlyRead(HandedState),
 }
 
 /// The argument of the function `load` of [`Slots::keep`](crate::Slots::keep): a slot that needs a
@@ -74,13 +74,16 @@ impl Loading {
     /// [`InheritError`] if this program cannot read the state, and it is no valid `B` either.
     /// Another type can then be tried.
     pub fn inherit<B: Described>(&self) -> Result<Option<Received<B>>, InheritError> {
-        let (cargo, state) = match &self.offer {
+        let (handed_state, state) = match &self.offer {
             Offer::Nothing => return Ok(None),
-            Offer::Unreadable(cargo) => (cargo, cargo.decode::<B>()?),
-            Offer::PartlyRead(cargo) => (cargo, cargo.decode::<B>().unwrap_or(None)),
+            Offer::Unreadable(handed_state) => (handed_state, handed_state.decode::<B>()?),
+            Offer::PartlyRead(handed_state) => {
+                (handed_state, handed_state.decode::<B>().unwrap_or(None))
+            }
         };
 
-        let ignored = cbor_in(cargo).and_then(|bytes| IgnoredFields::find_for_body::<B>(bytes));
+        let ignored =
+            cbor_in(handed_state).and_then(|bytes| IgnoredFields::find_for_body::<B>(bytes));
         if let Some(ignored) = ignored {
             if matches!(self.offer, Offer::PartlyRead(_)) {
                 return Ok(None);
@@ -96,7 +99,10 @@ impl Loading {
 /// Logs that the state of the slot of `lease` loses `field` for the reason `why`.
 pub(super) fn warn_of_dropped_field(lease: &LeaseInfo, field: &str, why: &str) {
     let field = excerpt(field.escape_debug());
-    lease.warn(Trouble::FieldDropped, format!("a state loses the unknown field `{field}`: {why}"));
+    lease.warn(
+        WarningKind::FieldDropped,
+        format!("a state loses the unknown field `{field}`: {why}"),
+    );
 }
 
 impl fmt::Debug for Loading {

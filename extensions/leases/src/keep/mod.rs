@@ -16,6 +16,7 @@ mod attempt;
 mod cell;
 mod changes;
 mod checkpoints;
+mod concurrency_limit;
 mod departure;
 mod handle;
 mod health;
@@ -27,7 +28,6 @@ mod state;
 #[cfg(feature = "store")]
 mod store;
 mod traffic;
-mod window;
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -14,18 +14,18 @@ use super::attempt;
 use super::cell::Cell;
 use super::changes::Need;
 use super::checkpoints::{Checkpointing, LeaseInfo, SavedLocally};
-use super::health::Health;
-use super::traffic::{Call, Turn};
+use super::health::SlotsCondition;
+use super::traffic::{CallKind, CallPermit};
 use crate::error::BoxError;
 use crate::shared::lock;
-use crate::warnings::{Step, Trouble};
+use crate::warnings::{Step, WarningKind};
 
 /// The handle of a running [`Saver`]. Dropping it ends the saver, and reports the loss of the
 /// changes that are neither saved nor handed over by then.
 pub(super) struct Saving {
     task: JoinHandle<()>,
     cell: Arc<Cell>,
-    health: Arc<Health>,
+    health: Arc<SlotsCondition>,
     progress: Arc<Progress>,
 }
 
@@ -95,7 +95,7 @@ impl Saver {
     pub(super) fn spawn(
         cell: Arc<Cell>,
         checkpointing: Arc<Checkpointing>,
-        health: Arc<Health>,
+        health: Arc<SlotsCondition>,
         guard: Option<Arc<WorkGuard>>,
     ) -> Saving {
         let runtime = cell.lease.runtime().clone();
@@ -132,16 +132,16 @@ impl Saver {
             let pressed = async { Err(cell.needs_save(Need::Commit).await) };
             let routine = async {
                 runtime.sleep_until(due).await;
-                Ok(traffic.turn(Call::RoutineSave, len).await)
+                Ok(traffic.permit(CallKind::RoutineSave, len).await)
             };
-            let turn = match or(pressed, routine).await {
-                Ok(turn) => turn,
+            let permit = match or(pressed, routine).await {
+                Ok(permit) => permit,
                 Err(Need::LastCall) => return,
-                Err(_) => traffic.turn(Call::UrgentSave, len).await,
+                Err(_) => traffic.permit(CallKind::UrgentSave, len).await,
             };
 
             let began = runtime.now().mono;
-            let is_saved = self.save(turn).await;
+            let is_saved = self.save(permit).await;
             due = if is_saved { began + *interval } else { runtime.now().mono + retry_pause };
         }
     }
@@ -156,8 +156,8 @@ impl Saver {
 
         let called_at = runtime.now().mono;
         while cell.unsaved_since().is_some() {
-            let turn = traffic.turn(Call::UrgentSave, self.len).await;
-            if self.save(turn).await {
+            let permit = traffic.permit(CallKind::UrgentSave, self.len).await;
+            if self.save(permit).await {
                 return;
             }
 
@@ -173,10 +173,10 @@ impl Saver {
     }
 
     /// Saves the state if it has changed, and ends its commits. Returns `false` if that fails.
-    async fn save(&mut self, turn: Turn<'_>) -> bool {
+    async fn save(&mut self, permit: CallPermit<'_>) -> bool {
         let cell = self.cell.clone();
         let lease = &cell.lease;
-        let saved = attempt::once(lease, Step::SaveCheckpoint, self.try_save(turn)).await;
+        let saved = attempt::once(lease, Step::SaveCheckpoint, self.try_save(permit)).await;
 
         let confirmation = match &saved {
             Ok(Saved::Durably) if lease.is_held() => Ok(()),
@@ -201,7 +201,7 @@ impl Saver {
         is_saved
     }
 
-    async fn try_save(&mut self, turn: Turn<'_>) -> Result<Saved, BoxError> {
+    async fn try_save(&mut self, permit: CallPermit<'_>) -> Result<Saved, BoxError> {
         let Some(state) = self.cell.begin_save()? else { return Ok(Saved::Durably) };
         let lease = &self.cell.lease;
         let Checkpointing { checkpoints, traffic, .. } = &*self.checkpointing;
@@ -222,7 +222,7 @@ impl Saver {
         self.saved_hash = None;
         self.number += 1;
         let number = self.number;
-        let turn = turn.resized(state.len()).await;
+        let permit = permit.resized(state.len()).await;
         let save = async {
             match checkpoints.save(lease, number, state).await {
                 Ok(()) => Ok(Saved::Durably),
@@ -231,10 +231,10 @@ impl Saver {
             }
         };
 
-        let saved = turn.run(save).await?;
+        let saved = permit.run(save).await?;
         match saved {
             Saved::Durably => self.saved_hash = Some(hash),
-            Saved::Locally => lease.warn(Trouble::SavedLocally, SavedLocally),
+            Saved::Locally => lease.warn(WarningKind::SavedLocally, SavedLocally),
         }
         Ok(saved)
     }

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::attempt::caught;
 use crate::error::BoxError;
-use crate::service::Cargo;
+use crate::service::HandedState;
 
 /// The state of a slot, without its type.
 pub(super) trait AnyState: Any + Send {
@@ -44,15 +44,17 @@ where
     })
 }
 
-/// Returns the cargo of an encoded state.
-pub(super) fn cargo_of(bytes: Bytes) -> Cargo {
-    Cargo::State { fingerprint: cbor_fingerprint(), bytes }
+/// Wraps a state that is encoded as CBOR, for a hand-over.
+pub(super) fn handed_state_of(bytes: Bytes) -> HandedState {
+    HandedState::State { fingerprint: cbor_fingerprint(), bytes }
 }
 
-/// Returns the state in `cargo`, if there is one and it is CBOR.
-pub(super) fn cbor_in(cargo: &Cargo) -> Option<&Bytes> {
-    match cargo {
-        Cargo::State { fingerprint, bytes } if *fingerprint == cbor_fingerprint() => Some(bytes),
+/// Returns the state in `handed_state`, if there is one and it is CBOR.
+pub(super) fn cbor_in(handed_state: &HandedState) -> Option<&Bytes> {
+    match handed_state {
+        HandedState::State { fingerprint, bytes } if *fingerprint == cbor_fingerprint() => {
+            Some(bytes)
+        }
         _ => None,
     }
 }

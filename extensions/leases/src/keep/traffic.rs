@@ -1,9 +1,9 @@
 //! [`Traffic`]: decides when the loads and saves of one name may begin.
 //!
 //! If all slots saved at once over a thin link, all saves would time out. So each call waits for a
-//! [`Turn`], in the order of asking. The rules are:
+//! [`CallPermit`], in the order of asking. The rules are:
 //!
-//! 1. Loads and saves each have a [`Window`], which limits the calls that run at once.
+//! 1. Loads and saves each have a [`ConcurrencyLimit`], which limits the calls that run at once.
 //! 2. A call is *urgent* if a caller or a leave waits for it. Urgent calls come first, and exceed
 //!    the limit while the running states are small.
 //! 3. While loads run or wait, only one routine save runs. One may always run.
@@ -18,7 +18,7 @@ use chinwag::protocol::time::Instant;
 use futures_lite::future::or;
 use tokio::sync::oneshot;
 
-use super::window::Window;
+use super::concurrency_limit::ConcurrencyLimit;
 use crate::shared::lock;
 
 /// The bytes of running calls up to which urgent ones ignore the limit. They pass a link of
@@ -26,7 +26,7 @@ use crate::shared::lock;
 const BURST_LEN_MAX: usize = 1_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Call {
+pub(super) enum CallKind {
     Load,
     /// A save for a commit, or the last one of a lease.
     UrgentSave,
@@ -43,7 +43,7 @@ pub(super) struct Traffic {
 struct Lanes {
     loads: Lane,
     saves: Lane,
-    /// The number of turns that were asked for.
+    /// The number of permits that were asked for.
     asked: u64,
     /// The average size of the recent states in bytes, once one is known.
     typical_len: Option<usize>,
@@ -51,10 +51,10 @@ struct Lanes {
     saved_at: Option<Instant>,
 }
 
-/// The loads, or the saves. The keys of the maps are the numbers of the turns.
+/// The loads, or the saves. The keys of the maps are the numbers of the permits.
 #[derive(Default)]
 struct Lane {
-    window: Window,
+    concurrency: ConcurrencyLimit,
     urgent: BTreeMap<u64, Waiter>,
     routine: BTreeMap<u64, Waiter>,
     /// The size of the state of each running call that counts.
@@ -71,9 +71,9 @@ struct Waiter {
 }
 
 /// The place of one call in its queue, and then its permit to run.
-pub(super) struct Turn<'a> {
+pub(super) struct CallPermit<'a> {
     traffic: &'a Traffic,
-    call: Call,
+    call: CallKind,
     number: u64,
     len: usize,
 }
@@ -84,19 +84,19 @@ impl Traffic {
     }
 
     /// Waits until `call` may begin. `len` is the size of its state in bytes, if that is known.
-    pub(super) async fn turn(&self, call: Call, len: Option<usize>) -> Turn<'_> {
+    pub(super) async fn permit(&self, call: CallKind, len: Option<usize>) -> CallPermit<'_> {
         let (waker, woken) = oneshot::channel();
-        let turn = self.update(|lanes| {
+        let permit = self.update(|lanes| {
             lanes.asked += 1;
             let number = lanes.asked;
             let len = len.or(lanes.typical_len).unwrap_or(0);
 
             lanes.of(call).queue_of(call).insert(number, Waiter { len, waker });
-            Turn { traffic: self, call, number, len }
+            CallPermit { traffic: self, call, number, len }
         });
 
         _ = woken.await;
-        turn
+        permit
     }
 
     /// Records the size of a state that was encoded or loaded.
@@ -124,18 +124,18 @@ impl Traffic {
 }
 
 impl Lanes {
-    fn of(&mut self, call: Call) -> &mut Lane {
-        if call == Call::Load { &mut self.loads } else { &mut self.saves }
+    fn of(&mut self, call: CallKind) -> &mut Lane {
+        if call == CallKind::Load { &mut self.loads } else { &mut self.saves }
     }
 }
 
 impl Lane {
-    fn queue_of(&mut self, call: Call) -> &mut BTreeMap<u64, Waiter> {
-        if call == Call::RoutineSave { &mut self.routine } else { &mut self.urgent }
+    fn queue_of(&mut self, call: CallKind) -> &mut BTreeMap<u64, Waiter> {
+        if call == CallKind::RoutineSave { &mut self.routine } else { &mut self.urgent }
     }
 
     fn has_room(&self) -> bool {
-        self.running.len() < self.window.limit()
+        self.running.len() < self.concurrency.limit()
     }
 
     fn begin_urgent(&mut self) {
@@ -162,24 +162,24 @@ impl Lane {
         _ = waker.send(());
     }
 
-    /// Stops counting `turn`, whether it waits or runs.
-    fn remove(&mut self, turn: &Turn<'_>) {
-        self.queue_of(turn.call).remove(&turn.number);
-        if let Some(len) = self.running.remove(&turn.number) {
+    /// Stops counting `permit`, whether it waits or runs.
+    fn remove(&mut self, permit: &CallPermit<'_>) {
+        self.queue_of(permit.call).remove(&permit.number);
+        if let Some(len) = self.running.remove(&permit.number) {
             self.running_len -= len;
-            self.running_routine -= usize::from(turn.call == Call::RoutineSave);
+            self.running_routine -= usize::from(permit.call == CallKind::RoutineSave);
         }
     }
 }
 
-impl Turn<'_> {
-    /// Returns a turn for a state of `len` bytes. That is a later one, if this one may have ignored
-    /// the limit for a state that seemed much smaller.
+impl CallPermit<'_> {
+    /// Returns a permit for a state of `len` bytes. That is a later one, if this one may have
+    /// ignored the limit for a state that seemed much smaller.
     pub(super) async fn resized(mut self, len: usize) -> Self {
         let Self { traffic, call, .. } = self;
-        if call != Call::RoutineSave && len > self.len * 2 + BURST_LEN_MAX / 1_000 {
+        if call != CallKind::RoutineSave && len > self.len * 2 + BURST_LEN_MAX / 1_000 {
             drop(self);
-            return traffic.turn(call, Some(len)).await;
+            return traffic.permit(call, Some(len)).await;
         }
 
         let mut lanes = lock(&traffic.lanes);
@@ -198,12 +198,12 @@ impl Turn<'_> {
         let began = runtime.now().mono;
 
         let stop_counting = async {
-            let patience = lock(lanes).of(self.call).window.patience(self.len);
-            runtime.sleep(patience).await;
+            let hang_timeout = lock(lanes).of(self.call).concurrency.hang_timeout(self.len);
+            runtime.sleep(hang_timeout).await;
             self.traffic.update(|lanes| {
                 let lane = lanes.of(self.call);
                 lane.remove(&self);
-                lane.window.handle_setback();
+                lane.concurrency.handle_setback();
             });
             pending().await
         };
@@ -213,19 +213,19 @@ impl Turn<'_> {
         let mut lanes = lock(lanes);
         let lane = lanes.of(self.call);
         if result.is_err() {
-            lane.window.handle_setback();
+            lane.concurrency.handle_setback();
             return result;
         }
 
-        lane.window.handle_success(now.since(began), lane.running.len());
-        if self.call != Call::Load {
+        lane.concurrency.handle_success(now.since(began), lane.running.len());
+        if self.call != CallKind::Load {
             lanes.saved_at = Some(now);
         }
         result
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for CallPermit<'_> {
     fn drop(&mut self) {
         self.traffic.update(|lanes| lanes.of(self.call).remove(self));
     }

@@ -6,10 +6,10 @@ use chinwag::NodeId;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, Now};
 
-use super::line::Line;
+use super::acquisition::{Acquisition, Phase, VoteReply};
+use super::outbox::VoterOutbox;
 use super::slot::{Common, Slot};
-use super::tenure::{Phase, Reply, Tenure};
-use super::{Answer, Ask, Event, Quorum, Request, Term, Ticket, Verdict, shortened};
+use super::{Answer, Ask, Event, LeaseId, Quorum, Request, Term, Verdict, shortened};
 
 /// The state machine that acquires and renews one node's leases on the slots of one name.
 ///
@@ -45,7 +45,7 @@ impl Holder {
         let common = Common {
             term,
             rng: Rng::new(seed),
-            lines: BTreeMap::new(),
+            outboxes: BTreeMap::new(),
             events: VecDeque::new(),
             is_competing: false,
             pause_until: Instant::ZERO,
@@ -73,7 +73,7 @@ impl Holder {
     /// Returns the slots on which this node has a healthy lease, but is not the first owner.
     pub fn misplaced(&mut self, now: Instant) -> Vec<u32> {
         let leases = self.slots.iter_mut().filter_map(|slot| slot.misplaced(now));
-        leases.map(|lease| lease.ticket.slot).collect()
+        leases.map(|lease| lease.lease_id.slot).collect()
     }
 
     /// Marks the lease on `slot` as ending, if it is [misplaced](Holder::misplaced). Call it once
@@ -86,7 +86,7 @@ impl Holder {
 
     /// Starts to take over the slot of the previous holder's lease `before`, and keeps trying for a
     /// quarter of the term (rule 8).
-    pub fn inherit(&mut self, now: Instant, before: Ticket) -> Takeover {
+    pub fn inherit(&mut self, now: Instant, before: LeaseId) -> Takeover {
         let Some(slot) = self.slots.get_mut(before.slot as usize) else { return Takeover::Busy };
 
         let (latest_token, inherited_from) = slot.latest;
@@ -100,7 +100,7 @@ impl Holder {
         // An unread event about the last offer would be mistaken for the outcome of this one.
         let outcomes = [Event::Superseded(before.slot), Event::NotInherited(before.slot)];
         let is_unread = self.common.events.iter().any(|event| outcomes.contains(event));
-        if is_unread || slot.heir_of.is_some() || !slot.leases.iter().all(Tenure::is_passed) {
+        if is_unread || slot.heir_of.is_some() || !slot.leases.iter().all(Acquisition::is_passed) {
             return Takeover::Busy;
         }
 
@@ -112,16 +112,16 @@ impl Holder {
 
     /// Stops holding a lease, but keeps renewing it, so that the slot stays reserved for the next
     /// holder.
-    pub fn pass(&mut self, ticket: Ticket) {
-        if let Some(lease) = self.lease(ticket) {
+    pub fn pass(&mut self, lease_id: LeaseId) {
+        if let Some(lease) = self.lease(lease_id) {
             lease.phase = Phase::Reserved;
         }
     }
 
     /// Stops renewing a lease that was passed, but does not release it. An heir can still inherit
     /// it, until a stable node wins the slot.
-    pub fn unreserve(&mut self, ticket: Ticket) {
-        if let Some(lease) = self.lease(ticket) {
+    pub fn unreserve(&mut self, lease_id: LeaseId) {
+        if let Some(lease) = self.lease(lease_id) {
             lease.phase = Phase::Unreserved;
         }
     }
@@ -132,28 +132,30 @@ impl Holder {
     }
 
     /// Gives each ending lease for which `is_used` returns `true` at least a window from now.
-    pub fn extend(&mut self, now: Instant, is_used: impl Fn(Ticket) -> bool) {
+    pub fn extend(&mut self, now: Instant, is_used: impl Fn(LeaseId) -> bool) {
         for lease in self.slots.iter_mut().flat_map(|slot| &mut slot.leases) {
-            if is_used(lease.ticket) {
+            if is_used(lease.lease_id) {
                 lease.extend_ending(now + self.common.term.window());
             }
         }
     }
 
     /// Keeps an ending lease from becoming overdue before `until`.
-    pub fn extend_until(&mut self, ticket: Ticket, until: Instant) {
-        if let Some(lease) = self.lease(ticket) {
+    pub fn extend_until(&mut self, lease_id: LeaseId, until: Instant) {
+        if let Some(lease) = self.lease(lease_id) {
             lease.extend_ending(until);
         }
     }
 
     /// Removes a lease, and queues its release for all voters. Does nothing if it is already
     /// removed.
-    pub fn release(&mut self, now: Instant, ticket: Ticket) {
-        let slot = &mut self.slots[ticket.slot as usize];
-        if let Some(at) = slot.leases.iter().position(|tenure| tenure.ticket == ticket) {
+    pub fn release(&mut self, now: Instant, lease_id: LeaseId) {
+        let slot = &mut self.slots[lease_id.slot as usize];
+        if let Some(at) =
+            slot.leases.iter().position(|acquisition| acquisition.lease_id == lease_id)
+        {
             slot.leases.remove(at);
-            self.common.release(ticket); // rule 4
+            self.common.release(lease_id); // rule 4
             if slot.heir_of.is_none() {
                 slot.ask_at = self.common.pause(now);
             }
@@ -170,8 +172,8 @@ impl Holder {
         answer: Option<&Answer>,
     ) {
         let term = self.common.term;
-        let Some(line) = self.common.lines.get_mut(&voter) else { return };
-        let Some((sent, asks)) = line.sent.take() else { return };
+        let Some(outbox) = self.common.outboxes.get_mut(&voter) else { return };
+        let Some((sent, asks)) = outbox.sent.take() else { return };
 
         // The answer's lists come into force before its grants are counted (rule 12).
         let is_valid = answer.is_some_and(|answer| {
@@ -181,31 +183,35 @@ impl Holder {
         let answer = if is_valid { answer } else { None };
 
         // An invalid answer counts as a failed call, and a late one does not end a silence.
-        line.is_failing = answer.is_none();
-        if line.is_failing {
-            line.repeat_undos(&asks);
+        outbox.is_failing = answer.is_none();
+        if outbox.is_failing {
+            outbox.repeat_undos(&asks);
         } else if now.mono < sent.mono + shortened(term.window()) {
-            line.silent_since = None;
+            outbox.silent_since = None;
         }
 
-        for (at, (ask, ticket)) in asks.into_iter().enumerate() {
-            let slot = &mut self.slots[ticket.slot as usize];
+        for (at, (ask, lease_id)) in asks.into_iter().enumerate() {
+            let slot = &mut self.slots[lease_id.slot as usize];
             let mut tenures = slot.leases.iter_mut().chain(&mut slot.attempt);
-            let Some(tenure) = tenures.find(|tenure| tenure.ticket == ticket) else { continue };
+            let Some(acquisition) = tenures.find(|acquisition| acquisition.lease_id == lease_id)
+            else {
+                continue;
+            };
             if matches!(ask, Ask::Undo | Ask::Release) {
                 continue;
             }
 
-            let reply = answer.map_or(Reply::Lost, |answer| Reply::Said(answer.verdicts[at]));
-            tenure.count(now, (term, quorum), (voter, sent), reply);
-            self.conclude(now.mono, ticket, reply);
+            let reply =
+                answer.map_or(VoteReply::Lost, |answer| VoteReply::Said(answer.verdicts[at]));
+            acquisition.count(now, (term, quorum), (voter, sent), reply);
+            self.conclude(now.mono, lease_id, reply);
         }
     }
 
-    /// Acts on a counted `reply`, if `ticket` is the present attempt of its slot.
-    fn conclude(&mut self, now: Instant, ticket: Ticket, reply: Reply) {
-        let slot = &mut self.slots[ticket.slot as usize];
-        if slot.attempt.as_ref().is_none_or(|attempt| attempt.ticket != ticket) {
+    /// Acts on a counted `reply`, if `lease_id` is the present attempt of its slot.
+    fn conclude(&mut self, now: Instant, lease_id: LeaseId, reply: VoteReply) {
+        let slot = &mut self.slots[lease_id.slot as usize];
+        if slot.attempt.as_ref().is_none_or(|attempt| attempt.lease_id != lease_id) {
             return;
         }
 
@@ -213,21 +219,21 @@ impl Holder {
         if let Some(lease) = slot.attempt.take_if(|attempt| attempt.phase == Phase::Held) {
             let before = slot.heir_of.take().map(|(before, _)| before);
             slot.leases.push(lease);
-            slot.latest = (ticket.token, before);
+            slot.latest = (lease_id.token, before);
 
             let event =
-                if before.is_some() { Event::Inherited(ticket) } else { Event::Won(ticket) };
+                if before.is_some() { Event::Inherited(lease_id) } else { Event::Won(lease_id) };
             self.common.events.push_back(event);
             return;
         }
 
         match reply {
-            Reply::Said(Verdict::HeldBy(holder)) => slot.held_by = Some(holder),
+            VoteReply::Said(Verdict::HeldBy(holder)) => slot.held_by = Some(holder),
             // A later lease has begun, so no further attempt can inherit the offered one (rule 8).
-            Reply::Said(Verdict::Superseded) if slot.heir_of.is_some() => {
+            VoteReply::Said(Verdict::Superseded) if slot.heir_of.is_some() => {
                 slot.heir_of = None;
                 slot.undo(now, &mut self.common);
-                self.common.events.push_back(Event::Superseded(ticket.slot));
+                self.common.events.push_back(Event::Superseded(lease_id.slot));
             }
             _ => {}
         }
@@ -238,11 +244,13 @@ impl Holder {
     pub fn handle_timeout(&mut self, now: Now, quorum: &Quorum) {
         self.advanced = now.mono;
 
-        let lines = &mut self.common.lines;
-        // A line stays until its call has ended, or a later call could get its answer.
-        lines.retain(|id, line| line.sent.is_some() || quorum.voters().any(|voter| voter == *id));
+        let outboxes = &mut self.common.outboxes;
+        // An outbox stays until its call has ended, or a later call could get its answer.
+        outboxes.retain(|id, outbox| {
+            outbox.sent.is_some() || quorum.voters().any(|voter| voter == *id)
+        });
         for voter in quorum.voters() {
-            lines.entry(voter).or_default();
+            outboxes.entry(voter).or_default();
         }
 
         for (number, slot) in (0..).zip(&mut self.slots) {
@@ -250,8 +258,8 @@ impl Holder {
         }
 
         // A node is not stalled while it still has a healthy lease (rule 11).
-        let Common { lines, term, is_competing, .. } = &self.common;
-        let answers = |id| lines[&id].silent_at(*term).is_none_or(|at| now.mono < at);
+        let Common { outboxes, term, is_competing, .. } = &self.common;
+        let answers = |id| outboxes[&id].silent_at(*term).is_none_or(|at| now.mono < at);
         let mut leases = self.slots.iter().flat_map(|slot| &slot.leases);
         self.is_stalled = *is_competing
             && !quorum.agreed(answers)
@@ -261,24 +269,24 @@ impl Holder {
     /// Returns the next message to send, with its voter, and includes the renewals that are due. A
     /// voter gets no other message until [`Holder::handle_answer`] has completed this one.
     pub fn poll_request(&mut self, now: Now, quorum: &Quorum) -> Option<(NodeId, Request)> {
-        for (voter, line) in &mut self.common.lines {
-            if line.sent.is_some() {
+        for (voter, outbox) in &mut self.common.outboxes {
+            if outbox.sent.is_some() {
                 continue;
             }
 
             let mut is_due = false;
-            if now.mono >= line.renew_at {
-                let has_renewals = queue_renewals(now, &mut self.slots, line);
+            if now.mono >= outbox.renew_at {
+                let has_renewals = queue_renewals(now, &mut self.slots, outbox);
                 // Even an empty message shows whether a silent voter is back.
-                is_due = has_renewals || line.silent_since.is_some();
+                is_due = has_renewals || outbox.silent_since.is_some();
             }
             if is_due {
-                line.renew_at = now.mono + self.common.term.window(); // rule 3
+                outbox.renew_at = now.mono + self.common.term.window(); // rule 3
             }
 
             // Other requests go out at once, but a failing voter gets one message per window.
-            if is_due || (!line.queued.is_empty() && !line.is_failing) {
-                let asks = line.send(now);
+            if is_due || (!outbox.queued.is_empty() && !outbox.is_failing) {
+                let asks = outbox.send(now);
                 return Some((*voter, quorum.request(now.mono, *voter, asks)));
             }
         }
@@ -293,10 +301,11 @@ impl Holder {
 
     /// Returns the next time at which to call [`Holder::handle_timeout`], if any.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let Common { lines, term, .. } = &self.common;
-        let lines = lines.values().flat_map(|line| [Some(line.renew_at), line.silent_at(*term)]);
+        let Common { outboxes, term, .. } = &self.common;
+        let outboxes =
+            outboxes.values().flat_map(|outbox| [Some(outbox.renew_at), outbox.silent_at(*term)]);
         let slots = self.slots.iter().flat_map(|slot| slot.deadlines(*term));
-        lines.flatten().chain(slots).filter(|at| *at > self.advanced).min()
+        outboxes.flatten().chain(slots).filter(|at| *at > self.advanced).min()
     }
 
     /// Returns whether this node has reached no quorum for half a term, and all its leases are
@@ -307,10 +316,10 @@ impl Holder {
 
     /// Returns the unexpired lease that this node holds on `slot`, if any. A lease that is being
     /// handed over does not count.
-    pub fn held(&mut self, now: Now, slot: u32) -> Option<Ticket> {
+    pub fn held(&mut self, now: Now, slot: u32) -> Option<LeaseId> {
         let slot = self.slots.get_mut(slot as usize)?;
-        let lease = slot.leases.iter_mut().find(|tenure| !tenure.is_passed())?;
-        lease.lasts(now).then_some(lease.ticket)
+        let lease = slot.leases.iter_mut().find(|acquisition| !acquisition.is_passed())?;
+        lease.lasts(now).then_some(lease.lease_id)
     }
 
     /// Returns whether `slot` is reserved for a hand-over by this node.
@@ -324,8 +333,8 @@ impl Holder {
     }
 
     /// Returns whether the lease should be given up soon, is being handed over, or has ended.
-    pub fn is_ending(&mut self, now: Now, ticket: Ticket) -> bool {
-        !self.lease(ticket).is_some_and(|lease| lease.phase == Phase::Held && lease.lasts(now))
+    pub fn is_ending(&mut self, now: Now, lease_id: LeaseId) -> bool {
+        !self.lease(lease_id).is_some_and(|lease| lease.phase == Phase::Held && lease.lasts(now))
     }
 
     /// Returns the number of slots that this node held at the last [`Holder::handle_timeout`], and
@@ -347,22 +356,25 @@ impl Holder {
     pub fn is_settled(&self, quorum: &Quorum) -> bool {
         !self.has_leases()
             && !self.slots.iter().any(Slot::is_asking)
-            && quorum.agreed(|id| self.common.lines.get(&id).is_none_or(Line::is_done))
+            && quorum.agreed(|id| self.common.outboxes.get(&id).is_none_or(VoterOutbox::is_done))
     }
 
-    fn lease(&mut self, ticket: Ticket) -> Option<&mut Tenure> {
-        self.slots[ticket.slot as usize].leases.iter_mut().find(|lease| lease.ticket == ticket)
+    fn lease(&mut self, lease_id: LeaseId) -> Option<&mut Acquisition> {
+        self.slots[lease_id.slot as usize]
+            .leases
+            .iter_mut()
+            .find(|lease| lease.lease_id == lease_id)
     }
 }
 
-/// Queues a renewal in `line` for each lease of `slots` that is still renewed. Returns whether
+/// Queues a renewal in `outbox` for each lease of `slots` that is still renewed. Returns whether
 /// there is such a lease.
-fn queue_renewals(now: Now, slots: &mut [Slot], line: &mut Line) -> bool {
+fn queue_renewals(now: Now, slots: &mut [Slot], outbox: &mut VoterOutbox) -> bool {
     let mut has_renewals = false;
     for lease in slots.iter_mut().flat_map(|slot| &mut slot.leases) {
         if lease.phase != Phase::Unreserved && lease.lasts(now) {
             let ask = if lease.is_passed() { Ask::Reserve } else { Ask::Renew };
-            line.queued.entry(lease.ticket).or_insert(ask);
+            outbox.queued.entry(lease.lease_id).or_insert(ask);
             has_renewals = true;
         }
     }

@@ -39,12 +39,12 @@
 //! 14. The list of a silent voter stays in force, unless the voter was evicted and too few nodes of
 //!     that list are left for a majority. A leave is not enough: a leaver still renews leases.
 
+mod acquisition;
 mod holder;
-mod line;
+mod outbox;
 mod quorum;
 mod record;
 mod slot;
-mod tenure;
 #[cfg(test)]
 mod tests;
 mod voter;
@@ -92,7 +92,7 @@ fn stretched(time: Duration) -> Duration {
 /// The identity of one attempt to acquire a slot, and of the lease that results if it succeeds.
 #[message]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket {
+pub struct LeaseId {
     /// The number of the slot.
     pub slot: u32,
     /// A random number that distinguishes this attempt from all others.
@@ -111,7 +111,7 @@ pub struct Request {
     pub is_stable: bool,
     /// The decisions that the voter is asked for. Without any, the message only asks for the
     /// voter's state.
-    pub asks: Vec<(Ask, Ticket)>,
+    pub asks: Vec<(Ask, LeaseId)>,
 }
 
 /// A holder's request to a voter about one attempt or lease. A message sorts its requests in the
@@ -165,7 +165,7 @@ pub enum VoterState {
     /// The voter grants new leases.
     Ready,
     /// The voter's wall clock was set back to about its start or before, or is over a term behind
-    /// the token of a lease. The voter and its fellows may accept no common token (rule 6).
+    /// the token of a lease. This voter and the others may accept no common token (rule 6).
     ClockSetBack,
 }
 
@@ -188,18 +188,18 @@ pub struct Answer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A lease has begun on a vacant slot.
-    Won(Ticket),
+    Won(LeaseId),
     /// A lease has begun by a hand-over. It replaces the lease passed to [`Holder::inherit`].
-    Inherited(Ticket),
+    Inherited(LeaseId),
     /// This node has stopped trying to take over this slot from its previous holder.
     NotInherited(u32),
     /// This slot cannot be taken over, because a later lease than the offered one has begun.
     Superseded(u32),
     /// The lease should be released or handed over soon. At most one of `Lapsed` and `Overdue`
     /// follows.
-    Ending(Ticket),
+    Ending(LeaseId),
     /// The lease has expired, because a quorum did not renew it in time.
-    Lapsed(Ticket),
+    Lapsed(LeaseId),
     /// The lease has been ending for [`Term::ending_max`], so the holder has released it.
-    Overdue(Ticket),
+    Overdue(LeaseId),
 }

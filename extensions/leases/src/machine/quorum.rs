@@ -6,7 +6,7 @@ use std::{fmt, iter};
 use chinwag::protocol::time::Instant;
 use chinwag::{NodeId, message};
 
-use super::{Answer, Ask, Request, Term, Ticket, shortened, stretched};
+use super::{Answer, Ask, LeaseId, Request, Term, shortened, stretched};
 use crate::limits::VOTERS_MAX;
 
 /// The most lists in one answer: the voter's own, and a present and a replaced one from each voter.
@@ -199,7 +199,7 @@ impl Quorum {
     }
 
     /// Returns the message that takes `asks` to `voter`.
-    pub fn request(&self, now: Instant, voter: NodeId, asks: Vec<(Ask, Ticket)>) -> Request {
+    pub fn request(&self, now: Instant, voter: NodeId, asks: Vec<(Ask, LeaseId)>) -> Request {
         let run = self.voters.get(&voter).and_then(|contact| contact.run);
         Request { run, is_stable: self.is_stable(now), asks }
     }

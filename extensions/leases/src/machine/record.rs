@@ -3,7 +3,7 @@
 use chinwag::NodeId;
 use chinwag::protocol::time::{Instant, Now};
 
-use super::{Ticket, Verdict};
+use super::{LeaseId, Verdict};
 
 /// The most grants of one slot that a voter keeps. They pile up only if askers die one after the
 /// other, each between its attempt and its first renewal or its undo.
@@ -14,7 +14,7 @@ const GRANTS_MAX: usize = 8;
 pub(super) struct Record {
     /// The grants that were neither undone nor released, also expired ones. The newest is last, and
     /// only that one excludes other nodes.
-    grants: Vec<Grant>,
+    grants: Vec<VoterGrant>,
     /// The highest token that was renewed or released, and so belongs to a lease that has begun.
     begun: u64,
     /// The highest token that was released.
@@ -28,15 +28,15 @@ pub(super) struct Record {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Grant {
-    pub(super) ticket: Ticket,
+pub(super) struct VoterGrant {
+    pub(super) lease_id: LeaseId,
     pub(super) to: NodeId,
     pub(super) until: Instant,
 }
 
 /// The facts about the voter and the message that decide an attempt, beside the slot's record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Circumstances {
+pub(super) struct AttemptContext {
     pub(super) now: Now,
     /// Whether the grants of the voter's previous run have expired (rule 5).
     pub(super) has_waited: bool,
@@ -61,18 +61,18 @@ impl Record {
     }
 
     /// Returns the unexpired grant that excludes other nodes, if any.
-    pub(super) fn holder(&self, now: Instant) -> Option<&Grant> {
+    pub(super) fn holder(&self, now: Instant) -> Option<&VoterGrant> {
         self.grants.last().filter(|grant| now < grant.until)
     }
 
     /// Returns the highest token of a lease, or of an attempt that may have become one.
     pub(super) fn highest(&self) -> u64 {
-        let granted = self.grants.iter().map(|grant| grant.ticket.token);
+        let granted = self.grants.iter().map(|grant| grant.lease_id.token);
         granted.fold(self.begun.max(self.dropped), u64::max)
     }
 
     /// Decides a request for a new lease on a vacant slot.
-    pub(super) fn attempt(&mut self, grant: Grant, given: Circumstances) -> Verdict {
+    pub(super) fn attempt(&mut self, grant: VoterGrant, given: AttemptContext) -> Verdict {
         if let Some(holder) = self.holder(given.now.mono) {
             return Verdict::HeldBy(holder.to); // rule 2
         }
@@ -87,13 +87,18 @@ impl Record {
     }
 
     /// Decides a request for a new lease that directly follows the lease `of`.
-    pub(super) fn inherit(&mut self, of: Ticket, grant: Grant, given: Circumstances) -> Verdict {
+    pub(super) fn inherit(
+        &mut self,
+        of: LeaseId,
+        grant: VoterGrant,
+        given: AttemptContext,
+    ) -> Verdict {
         if self.begun > of.token {
             return Verdict::Superseded;
         }
 
         let holder = self.holder(given.now.mono);
-        if holder.is_some_and(|holder| holder.ticket != of) || self.highest() > of.token {
+        if holder.is_some_and(|holder| holder.lease_id != of) || self.highest() > of.token {
             return Verdict::Refused; // rules 2 and 8
         }
         if of.token <= self.floor {
@@ -107,8 +112,8 @@ impl Record {
     }
 
     /// Stores `grant` if its token is above `above` and within the voter's bounds.
-    fn add(&mut self, grant: Grant, above: u64, given: Circumstances) -> Verdict {
-        let token = grant.ticket.token;
+    fn add(&mut self, grant: VoterGrant, above: u64, given: AttemptContext) -> Verdict {
+        let token = grant.lease_id.token;
         let above = self.highest().max(self.floor).max(above);
         if token <= above || token > given.token_max {
             // Rule 6: the asker can retry with this token.
@@ -119,24 +124,24 @@ impl Record {
         Verdict::Granted
     }
 
-    fn push(&mut self, grant: Grant) {
+    fn push(&mut self, grant: VoterGrant) {
         if self.grants.len() == GRANTS_MAX {
             let oldest = self.grants.remove(0);
-            self.dropped = self.dropped.max(oldest.ticket.token);
+            self.dropped = self.dropped.max(oldest.lease_id.token);
         }
         self.grants.push(grant);
     }
 
     /// Decides a renewal.
-    pub(super) fn renew(&mut self, now: Instant, grant: Grant, renewal: Renewal) -> Verdict {
-        let token = grant.ticket.token;
+    pub(super) fn renew(&mut self, now: Instant, grant: VoterGrant, renewal: Renewal) -> Verdict {
+        let token = grant.lease_id.token;
         if token < self.begun || token <= self.released {
             return Verdict::Superseded;
         }
 
         // Only a lease is renewed, so this one has begun even if the renewal is refused.
         self.begun = token;
-        if self.holder(now).is_some_and(|holder| holder.ticket != grant.ticket) {
+        if self.holder(now).is_some_and(|holder| holder.lease_id != grant.lease_id) {
             return Verdict::Refused; // rule 2
         }
 
@@ -146,23 +151,23 @@ impl Record {
         }
 
         // The new grant replaces the last one of this lease, and those with lower tokens.
-        self.grants.retain(|other| other.ticket.token > token);
+        self.grants.retain(|other| other.lease_id.token > token);
         self.push(grant);
         if self.highest() > token { Verdict::Outranked } else { Verdict::Granted }
     }
 
-    pub(super) fn undo(&mut self, ticket: Ticket) -> Verdict {
-        self.grants.retain(|grant| grant.ticket != ticket);
+    pub(super) fn undo(&mut self, lease_id: LeaseId) -> Verdict {
+        self.grants.retain(|grant| grant.lease_id != lease_id);
         Verdict::Granted
     }
 
     /// Removes the grant of a lease that has ended, and those of the leases before it.
-    pub(super) fn release(&mut self, ticket: Ticket) -> Verdict {
-        self.begun = self.begun.max(ticket.token);
-        self.released = self.released.max(ticket.token);
+    pub(super) fn release(&mut self, lease_id: LeaseId) -> Verdict {
+        self.begun = self.begun.max(lease_id.token);
+        self.released = self.released.max(lease_id.token);
 
-        if let Some(at) = self.grants.iter().position(|grant| grant.ticket == ticket) {
-            let ended = self.grants.drain(..=at).map(|grant| grant.ticket.token); // rule 4
+        if let Some(at) = self.grants.iter().position(|grant| grant.lease_id == lease_id) {
+            let ended = self.grants.drain(..=at).map(|grant| grant.lease_id.token); // rule 4
             self.dropped = ended.fold(self.dropped, u64::max);
         }
         Verdict::Granted

@@ -8,16 +8,16 @@ use chinwag::NodeId;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, Now, nanos};
 
-use super::line::Line;
-use super::tenure::{Phase, Reply, Tenure};
-use super::{Ask, Event, Quorum, Term, Ticket, Verdict};
+use super::acquisition::{Acquisition, Phase, VoteReply};
+use super::outbox::VoterOutbox;
+use super::{Ask, Event, LeaseId, Quorum, Term, Verdict};
 
 /// The state that all slots of one holder share.
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) term: Term,
     pub(super) rng: Rng,
-    pub(super) lines: BTreeMap<NodeId, Line>,
+    pub(super) outboxes: BTreeMap<NodeId, VoterOutbox>,
     pub(super) events: VecDeque<Event>,
     pub(super) is_competing: bool,
     /// The end of the current random pause before new attempts. All slots use the same time, so
@@ -26,14 +26,16 @@ pub(super) struct Common {
 }
 
 impl Common {
-    pub(super) fn release(&mut self, ticket: Ticket) {
-        self.lines.values_mut().for_each(|line| _ = line.queued.insert(ticket, Ask::Release));
+    pub(super) fn release(&mut self, lease_id: LeaseId) {
+        self.outboxes
+            .values_mut()
+            .for_each(|outbox| _ = outbox.queued.insert(lease_id, Ask::Release));
     }
 
     /// Marks a held lease as ending (rule 7).
-    pub(super) fn end(&mut self, now: Instant, lease: &mut Tenure) {
+    pub(super) fn end(&mut self, now: Instant, lease: &mut Acquisition) {
         lease.phase = Phase::Ending(now + self.term.ending_max());
-        self.events.push_back(Event::Ending(lease.ticket));
+        self.events.push_back(Event::Ending(lease.lease_id));
     }
 
     /// Returns the time at which a slot may be requested again: the end of the current pause, or of
@@ -54,14 +56,14 @@ pub(super) struct Slot {
     is_wanted: bool,
     /// Whether the slot has become wanted since the last [`Slot::advance`].
     is_newly_wanted: bool,
-    pub(super) attempt: Option<Tenure>,
+    pub(super) attempt: Option<Acquisition>,
     /// This node's leases on the slot: at most one that is held, plus any being handed over.
-    pub(super) leases: Vec<Tenure>,
+    pub(super) leases: Vec<Acquisition>,
     /// The previous holder's lease that this node is trying to take over, and the deadline for
     /// that.
-    pub(super) heir_of: Option<(Ticket, Instant)>,
+    pub(super) heir_of: Option<(LeaseId, Instant)>,
     /// The token of this node's latest lease, and the lease that it has inherited from, if any.
-    pub(super) latest: (u64, Option<Ticket>),
+    pub(super) latest: (u64, Option<LeaseId>),
     /// The node that a voter has named when it refused this node's last attempt.
     pub(super) held_by: Option<NodeId>,
     pub(super) ask_at: Instant,
@@ -91,7 +93,7 @@ impl Slot {
         }
 
         // A successful attempt has become a lease, so one that all voters have answered has failed.
-        let has_failed = |attempt: &mut Tenure| !attempt.lasts(now) || attempt.is_answered();
+        let has_failed = |attempt: &mut Acquisition| !attempt.lasts(now) || attempt.is_answered();
         if !self.is_asking() || self.attempt.as_mut().is_some_and(has_failed) {
             self.undo(now.mono, common);
         }
@@ -111,21 +113,21 @@ impl Slot {
 
     fn begin_attempt(&mut self, now: Now, number: u32, common: &mut Common) {
         let (ask, least) = match self.heir_of {
-            Some((Ticket { id, token, .. }, _)) => {
+            Some((LeaseId { id, token, .. }, _)) => {
                 (Ask::Inherit { id, token }, token.saturating_add(1))
             }
             None => (Ask::Attempt, 0),
         };
         let token = self.offered.take().unwrap_or(now.wall.as_micros()).max(least);
-        let ticket = Ticket { slot: number, id: common.rng.next_u64(), token };
+        let lease_id = LeaseId { slot: number, id: common.rng.next_u64(), token };
 
         let mut voters = Vec::new();
-        for (voter, line) in common.lines.iter_mut().filter(|(_, line)| !line.is_failing) {
-            line.queued.insert(ticket, ask);
+        for (voter, outbox) in common.outboxes.iter_mut().filter(|(_, outbox)| !outbox.is_failing) {
+            outbox.queued.insert(lease_id, ask);
             voters.push(*voter);
         }
 
-        self.attempt = Some(Tenure::attempt(now, common.term, ticket, &voters));
+        self.attempt = Some(Acquisition::attempt(now, common.term, lease_id, &voters));
     }
 
     /// Returns whether this node requests the slot.
@@ -135,13 +137,14 @@ impl Slot {
     }
 
     /// Returns the healthy lease of this slot, if another node should hold it.
-    pub(super) fn misplaced(&mut self, now: Instant) -> Option<&mut Tenure> {
+    pub(super) fn misplaced(&mut self, now: Instant) -> Option<&mut Acquisition> {
         if self.is_wanted {
             return None;
         }
 
-        let can_move =
-            |tenure: &&mut Tenure| tenure.phase == Phase::Held && now >= tenure.stays_until;
+        let can_move = |acquisition: &&mut Acquisition| {
+            acquisition.phase == Phase::Held && now >= acquisition.stays_until
+        };
         self.leases.iter_mut().find(can_move)
     }
 
@@ -152,10 +155,13 @@ impl Slot {
 
         let mut offers = Vec::new();
         for vote in &attempt.votes {
-            match (vote.reply, common.lines.get_mut(&vote.voter)) {
-                (Reply::Said(Verdict::Token(token)), _) => offers.push(token),
-                (Reply::Awaited | Reply::Lost | Reply::Said(Verdict::Granted), Some(line)) => {
-                    line.undo(attempt.ticket);
+            match (vote.reply, common.outboxes.get_mut(&vote.voter)) {
+                (VoteReply::Said(Verdict::Token(token)), _) => offers.push(token),
+                (
+                    VoteReply::Awaited | VoteReply::Lost | VoteReply::Said(Verdict::Granted),
+                    Some(outbox),
+                ) => {
+                    outbox.undo(attempt.lease_id);
                 }
                 _ => {}
             }
@@ -174,7 +180,7 @@ impl Slot {
 
     /// Returns the times at which [`Slot::advance`] should run. Some may be in the past.
     pub(super) fn deadlines(&self, term: Term) -> impl Iterator<Item = Instant> {
-        let of_lease = move |lease: &Tenure| {
+        let of_lease = move |lease: &Acquisition| {
             let own = match lease.phase {
                 Phase::Held => Some(lease.until - term.0 / 4),
                 Phase::Ending(at) => Some(at),
@@ -193,8 +199,8 @@ impl Slot {
 /// Marks `lease` as ending (to be given up soon) if it is about to expire, has an outdated fencing
 /// token, or this node no longer competes. Returns `false` once it has been ending for too long:
 /// remove it then.
-fn advance_lease(lease: &mut Tenure, now: Now, quorum: &Quorum, common: &mut Common) -> bool {
-    let ticket = lease.ticket;
+fn advance_lease(lease: &mut Acquisition, now: Now, quorum: &Quorum, common: &mut Common) -> bool {
+    let lease_id = lease.lease_id;
     let lasts = lease.lasts(now);
 
     let expires_soon = now.mono + common.term.0 / 4 >= lease.until;
@@ -207,15 +213,15 @@ fn advance_lease(lease: &mut Tenure, now: Now, quorum: &Quorum, common: &mut Com
         lease.has_lapsed = true;
         // A lease that is being handed over expires once the next holder has won. That is no loss.
         if !lease.is_passed() {
-            common.events.push_back(Event::Lapsed(ticket));
+            common.events.push_back(Event::Lapsed(lease_id));
         }
     }
 
     // An overdue lease that has lapsed is removed without a release (rule 4).
     let is_overdue = matches!(lease.phase, Phase::Ending(at) if now.mono >= at);
     if is_overdue && lasts {
-        common.release(ticket);
-        common.events.push_back(Event::Overdue(ticket));
+        common.release(lease_id);
+        common.events.push_back(Event::Overdue(lease_id));
     }
     !is_overdue
 }

@@ -17,12 +17,12 @@ fn at(millis: u64) -> Now {
     Now { mono: Instant::from_nanos(nanos), wall: WallTime::from_nanos(nanos) }
 }
 
-/// A ticket whose token is the wall time at `millis`.
-fn ticket(id: u64, millis: u64) -> Ticket {
-    Ticket { slot: 0, id, token: millis * 1_000 }
+/// A lease id whose token is the wall time at `millis`.
+fn lease_id(id: u64, millis: u64) -> LeaseId {
+    LeaseId { slot: 0, id, token: millis * 1_000 }
 }
 
-fn inherit(Ticket { id, token, .. }: Ticket) -> Ask {
+fn inherit(LeaseId { id, token, .. }: LeaseId) -> Ask {
     Ask::Inherit { id, token }
 }
 
@@ -47,18 +47,19 @@ impl Story {
         &mut self,
         now: Now,
         slots: (&str, u32),
-        ask: (Ask, Ticket),
+        ask: (Ask, LeaseId),
     ) -> Result<Answer, VoterError> {
         let request = Request { run: self.run, is_stable: self.is_stable, asks: vec![ask] };
         self.voter.handle_request(now, &Quorum::new(TERM, list(&[1])), ASKER, slots, &request)
     }
 
     /// Sends each step's request, and asserts the verdict. A step has a time in milliseconds, a
-    /// request, its ticket and the expected verdict.
+    /// request, its lease id and the expected verdict.
     #[track_caller]
-    fn tell(mut self, steps: &[(u64, Ask, Ticket, Verdict)]) -> Self {
-        for &(millis, ask, ticket, verdict) in steps {
-            let answer = self.ask(at(millis), ("jobs", 1), (ask, ticket)).expect("a valid message");
+    fn tell(mut self, steps: &[(u64, Ask, LeaseId, Verdict)]) -> Self {
+        for &(millis, ask, lease_id, verdict) in steps {
+            let answer =
+                self.ask(at(millis), ("jobs", 1), (ask, lease_id)).expect("a valid message");
             assert_eq!(answer.verdicts, [verdict], "the verdict on {ask:?} at {millis}");
         }
         self
@@ -66,14 +67,14 @@ impl Story {
 }
 
 #[track_caller]
-fn tell(steps: &[(u64, Ask, Ticket, Verdict)]) -> Story {
+fn tell(steps: &[(u64, Ask, LeaseId, Verdict)]) -> Story {
     Story::from(0).tell(steps)
 }
 
 #[test]
 fn a_new_voter_renews_after_a_stretched_window_and_grants_after_a_stretched_term() {
-    let old = ticket(1, 1);
-    let new = ticket(2, 4_900);
+    let old = lease_id(1, 1);
+    let new = lease_id(2, 4_900);
     let refused = (5_399, Attempt, new, HeldBy(ASKER));
     tell(&[(599, Renew, old, Refused), (600, Renew, old, Granted), refused]);
     tell(&[(4_799, Attempt, new, Refused), (4_800, Attempt, new, Granted)]);
@@ -84,11 +85,11 @@ fn a_new_voter_renews_after_a_stretched_window_and_grants_after_a_stretched_term
 #[test]
 fn a_token_lies_between_the_earlier_ones_and_half_a_term_ahead() {
     tell(&[
-        (4_800, Attempt, ticket(1, 4_000), Token(4_800_000)),
-        (5_000, Attempt, ticket(2, 7_001), Token(5_000_000)),
-        (5_000, Attempt, ticket(3, 7_000), Granted),
-        (5_001, Release, ticket(3, 7_000), Granted),
-        (5_002, Attempt, ticket(4, 5_002), Token(7_000_001)),
+        (4_800, Attempt, lease_id(1, 4_000), Token(4_800_000)),
+        (5_000, Attempt, lease_id(2, 7_001), Token(5_000_000)),
+        (5_000, Attempt, lease_id(3, 7_000), Granted),
+        (5_001, Release, lease_id(3, 7_000), Granted),
+        (5_002, Attempt, lease_id(4, 5_002), Token(7_000_001)),
     ]);
 }
 
@@ -97,7 +98,7 @@ fn tokens_still_rise_after_the_wall_clock_was_set_back_and_the_voter_says_so() {
     let mut story = Story::from(3_600_000);
     let now = Now { wall: at(10).wall, ..at(3_605_000) };
     let mut ask = |token| {
-        let ask = (Attempt, Ticket { slot: 0, id: token, token });
+        let ask = (Attempt, LeaseId { slot: 0, id: token, token });
         let answer = story.ask(now, ("jobs", 1), ask).expect("a valid message");
         assert_eq!(answer.state, VoterState::ClockSetBack);
         answer.verdicts[0]
@@ -107,25 +108,25 @@ fn tokens_still_rise_after_the_wall_clock_was_set_back_and_the_voter_says_so() {
 
 #[test]
 fn only_an_heir_takes_a_granted_slot_and_its_failure_changes_nothing() {
-    let first = ticket(1, 5_000);
-    let heir = ticket(2, 5_100);
-    let rival = ticket(3, 5_200);
+    let first = lease_id(1, 5_000);
+    let heir = lease_id(2, 5_100);
+    let rival = lease_id(3, 5_200);
     tell(&[
         (5_000, Attempt, first, Granted),
-        (5_100, inherit(ticket(7, 5_000)), heir, Refused),
+        (5_100, inherit(lease_id(7, 5_000)), heir, Refused),
         (5_100, inherit(first), heir, Granted),
         (5_101, Undo, heir, Granted),
         (5_200, Attempt, rival, HeldBy(ASKER)),
         (5_300, Renew, first, Granted),
-        (5_400, Release, ticket(9, 4_900), Granted),
-        (5_400, Attempt, ticket(4, 5_400), HeldBy(ASKER)),
+        (5_400, Release, lease_id(9, 4_900), Granted),
+        (5_400, Attempt, lease_id(4, 5_400), HeldBy(ASKER)),
     ]);
 }
 
 #[test]
 fn an_expired_grant_waits_for_an_heir_or_a_stable_node() {
-    let first = ticket(1, 5_000);
-    let next = ticket(2, 60_000);
+    let first = lease_id(1, 5_000);
+    let next = lease_id(2, 60_000);
     let expired = || Story { is_stable: false, ..tell(&[(5_000, Attempt, first, Granted)]) };
     expired().tell(&[(60_000, Attempt, next, Refused), (60_000, inherit(first), next, Granted)]);
     expired().tell(&[(60_000, Release, first, Granted), (60_000, Attempt, next, Granted)]);
@@ -134,9 +135,9 @@ fn an_expired_grant_waits_for_an_heir_or_a_stable_node() {
 
 #[test]
 fn a_late_renewal_revives_no_lease_for_an_heir() {
-    let first = ticket(1, 5_000);
-    let second = ticket(2, 10_000);
-    let heir = ticket(3, 15_000);
+    let first = lease_id(1, 5_000);
+    let second = lease_id(2, 10_000);
+    let heir = lease_id(3, 15_000);
     let begin = || tell(&[(5_000, Attempt, first, Granted), (10_000, Attempt, second, Granted)]);
     begin().tell(&[(15_000, Renew, first, Outranked), (15_000, inherit(first), heir, Refused)]);
     begin().tell(&[
@@ -148,36 +149,36 @@ fn a_late_renewal_revives_no_lease_for_an_heir() {
 
 #[test]
 fn an_attempt_still_counts_after_many_later_ones_were_undone() {
-    let attempts = (1..=20).map(|n| (5_000 * n, Attempt, ticket(n, 5_000 * n), Granted));
-    let undos = (3..=20).map(|n| (200_000, Undo, ticket(n, 5_000 * n), Granted));
-    let heir = (200_000, inherit(ticket(1, 5_000)), ticket(99, 200_000), Refused);
+    let attempts = (1..=20).map(|n| (5_000 * n, Attempt, lease_id(n, 5_000 * n), Granted));
+    let undos = (3..=20).map(|n| (200_000, Undo, lease_id(n, 5_000 * n), Granted));
+    let heir = (200_000, inherit(lease_id(1, 5_000)), lease_id(99, 200_000), Refused);
     tell(&attempts.chain(undos).chain([heir]).collect::<Vec<_>>());
 }
 
 /// The voter has restarted at 10 s, so it cannot know whether a lease has followed `old`.
 #[test]
 fn a_restarted_voter_lets_only_a_confirmed_lease_be_inherited() {
-    let old = ticket(1, 5_000);
-    let heir = ticket(2, 16_000);
+    let old = lease_id(1, 5_000);
+    let heir = lease_id(2, 16_000);
     let renewed =
         |run, ask| Story { run, ..Story::from(10_000) }.tell(&[(11_500, ask, old, Granted)]);
     renewed(Some(RUN), Reserve).tell(&[(16_000, inherit(old), heir, Refused)]);
     renewed(Some(RUN + 1), Renew).tell(&[(16_000, inherit(old), heir, Refused)]);
     renewed(Some(RUN), Renew).tell(&[
         (11_600, inherit(old), heir, Token(11_600_000)),
-        (11_600, inherit(old), ticket(3, 11_600), Granted),
+        (11_600, inherit(old), lease_id(3, 11_600), Granted),
     ]);
     // A token from a fast clock can exceed the voter's floor. It is still refused, because a lease
     // that the voter granted before its restart may not have expired.
-    let fast = ticket(4, 14_100);
-    Story::from(10_000).tell(&[(14_000, inherit(fast), ticket(5, 14_200), Refused)]);
+    let fast = lease_id(4, 14_100);
+    Story::from(10_000).tell(&[(14_000, inherit(fast), lease_id(5, 14_200), Refused)]);
 }
 
 #[test]
 fn another_count_and_too_many_names_are_refused_until_the_grants_expire() {
     let mut story = Story::from(0);
     let mut ask = |millis, name: &str, count, token| {
-        let answer = story.ask(at(millis), (name, count), (Attempt, ticket(1, token)));
+        let answer = story.ask(at(millis), (name, count), (Attempt, lease_id(1, token)));
         answer.map(|answer| (answer.verdicts[0], answer.run == Some(RUN)))
     };
     for name in 0..VOTER_NAMES_MAX {
@@ -261,8 +262,8 @@ fn a_holder_takes_no_offer_before_the_refusal_of_the_last_one_is_read() {
     let mut holder = Holder::new(TERM, 1, 0);
     let mut quorum = Quorum::new(TERM, list(&[1]));
     let now = at(9_000);
-    let outdated = ticket(1, 5_000);
-    let latest = ticket(2, 6_000);
+    let outdated = lease_id(1, 5_000);
+    let latest = lease_id(2, 6_000);
     holder.compete(|_| false);
     assert_eq!(holder.inherit(now.mono, outdated), Takeover::Begun);
     holder.handle_timeout(now, &quorum);

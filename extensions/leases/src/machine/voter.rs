@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use chinwag::NodeId;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 
-use super::record::{Circumstances, Grant, Record, Renewal};
-use super::{Answer, Ask, Quorum, Request, Term, Ticket, Verdict, VoterState, stretched};
+use super::record::{AttemptContext, Record, Renewal, VoterGrant};
+use super::{Answer, Ask, LeaseId, Quorum, Request, Term, Verdict, VoterState, stretched};
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, VOTER_NAMES_MAX};
 
 /// The state machine that grants slots at one voter, for all lease names. It has no timers, and
@@ -109,27 +109,27 @@ impl Voter {
         let Records { floor, slots, .. } = self.names.entry(name.to_owned()).or_insert_with(new);
 
         let mut verdicts = Vec::with_capacity(request.asks.len());
-        for &(ask, ticket) in &request.asks {
-            if ticket.slot >= count {
+        for &(ask, lease_id) in &request.asks {
+            if lease_id.slot >= count {
                 verdicts.push(Verdict::Refused);
                 continue;
             }
 
-            let record = slots.entry(ticket.slot).or_insert_with(|| Record::new(*floor));
-            let grant = Grant { ticket, to: from, until };
+            let record = slots.entry(lease_id.slot).or_insert_with(|| Record::new(*floor));
+            let grant = VoterGrant { lease_id, to: from, until };
             if matches!(ask, Ask::Release | Ask::Renew | Ask::Reserve) {
-                self.begun = self.begun.max(ticket.token);
+                self.begun = self.begun.max(lease_id.token);
             }
 
             let verdict = match ask {
-                Ask::Undo => record.undo(ticket),
-                Ask::Release => record.release(ticket),
+                Ask::Undo => record.undo(lease_id),
+                Ask::Release => record.release(lease_id),
                 Ask::Renew | Ask::Reserve if !can_renew => Verdict::Refused,
                 Ask::Renew => record.renew(now.mono, grant, renewal),
                 Ask::Reserve => record.renew(now.mono, grant, Renewal::Plain),
                 Ask::Attempt => record.attempt(grant, given),
                 Ask::Inherit { id, token } => {
-                    record.inherit(Ticket { id, token, ..ticket }, grant, given)
+                    record.inherit(LeaseId { id, token, ..lease_id }, grant, given)
                 }
             };
             verdicts.push(verdict);
@@ -138,7 +138,7 @@ impl Voter {
     }
 
     /// Advances `wall_max`, and returns the facts that decide the attempts of `request`.
-    fn circumstances(&mut self, now: Now, request: &Request) -> Circumstances {
+    fn circumstances(&mut self, now: Now, request: &Request) -> AttemptContext {
         let has_waited = self.has_waited(now.mono);
         self.wall_max = self.wall_max.max(now.wall);
         if has_waited {
@@ -147,7 +147,7 @@ impl Voter {
         }
 
         let token_max = (self.wall_max + self.term.0 / 2).as_micros(); // rule 6
-        Circumstances { now, has_waited, token_max, is_stable: request.is_stable }
+        AttemptContext { now, has_waited, token_max, is_stable: request.is_stable }
     }
 
     /// Checks that the voter can track the lease `name` with `count` slots. To make that possible,
@@ -212,9 +212,9 @@ impl Voter {
     }
 
     /// Returns the unexpired grants of `name` with their nodes, in the order of the slots.
-    pub fn grants(&self, now: Instant, name: &str) -> Vec<(Ticket, NodeId)> {
+    pub fn grants(&self, now: Instant, name: &str) -> Vec<(LeaseId, NodeId)> {
         let Some(records) = self.names.get(name) else { return Vec::new() };
         let grants = records.slots.values().filter_map(|record| record.holder(now));
-        grants.map(|grant| (grant.ticket, grant.to)).collect()
+        grants.map(|grant| (grant.lease_id, grant.to)).collect()
     }
 }

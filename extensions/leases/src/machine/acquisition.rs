@@ -1,14 +1,14 @@
-//! [`Tenure`]: one attempt to acquire a slot, or the resulting lease.
+//! [`Acquisition`]: one attempt to acquire a slot, or the resulting lease.
 
 use chinwag::NodeId;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 
-use super::{Quorum, Term, Ticket, Verdict, shortened};
+use super::{LeaseId, Quorum, Term, Verdict, shortened};
 
 /// One attempt to acquire a slot, or the resulting lease, with each voter's reply.
 #[derive(Debug)]
-pub(super) struct Tenure {
-    pub(super) ticket: Ticket,
+pub(super) struct Acquisition {
+    pub(super) lease_id: LeaseId,
     /// The time before which the lease is not given up for a node that ranks higher. After a
     /// hand-over, this node's member list may be older than the previous holder's for a while.
     pub(super) stays_until: Instant,
@@ -39,7 +39,7 @@ pub(super) enum Phase {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Reply {
+pub(super) enum VoteReply {
     Awaited,
     /// The call has failed, but the request may have reached the voter.
     Lost,
@@ -50,17 +50,17 @@ pub(super) enum Reply {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vote {
     pub(super) voter: NodeId,
-    pub(super) reply: Reply,
+    pub(super) reply: VoteReply,
     /// The time, on both clocks, just before the last granted request was sent.
     granted: Option<(Instant, WallTime)>,
 }
 
-impl Tenure {
+impl Acquisition {
     /// Returns an attempt that is sent to `voters`.
-    pub(super) fn attempt(now: Now, term: Term, ticket: Ticket, voters: &[NodeId]) -> Self {
-        let vote = |&voter| Vote { voter, reply: Reply::Awaited, granted: None };
+    pub(super) fn attempt(now: Now, term: Term, lease_id: LeaseId, voters: &[NodeId]) -> Self {
+        let vote = |&voter| Vote { voter, reply: VoteReply::Awaited, granted: None };
         Self {
-            ticket,
+            lease_id,
             stays_until: now.mono + term.window(),
             phase: Phase::Attempt,
             until: now.mono + shortened(term.window()), // rule 1
@@ -79,12 +79,12 @@ impl Tenure {
         now: Now,
         (term, quorum): (Term, &Quorum),
         (voter, sent): (NodeId, Now),
-        reply: Reply,
+        reply: VoteReply,
     ) {
         let at = self.vote_index(voter);
         self.votes[at].reply = reply;
 
-        let is_granted = matches!(reply, Reply::Said(Verdict::Granted | Verdict::Outranked));
+        let is_granted = matches!(reply, VoteReply::Said(Verdict::Granted | Verdict::Outranked));
         if !is_granted || !self.lasts(now) {
             return; // rules 1 and 3
         }
@@ -108,7 +108,7 @@ impl Tenure {
             return at;
         }
 
-        self.votes.push(Vote { voter, reply: Reply::Awaited, granted: None });
+        self.votes.push(Vote { voter, reply: VoteReply::Awaited, granted: None });
         self.votes.len() - 1
     }
 
@@ -137,14 +137,14 @@ impl Tenure {
     /// the host was suspended.
     pub(super) fn is_outranked(&self, quorum: &Quorum) -> bool {
         let knows_higher = |vote: &Vote| {
-            matches!(vote.reply, Reply::Said(Verdict::Outranked | Verdict::Superseded))
+            matches!(vote.reply, VoteReply::Said(Verdict::Outranked | Verdict::Superseded))
         };
         self.votes.iter().any(knows_higher)
             && quorum.agreed(|id| self.vote(id).is_some_and(knows_higher))
     }
 
     pub(super) fn is_answered(&self) -> bool {
-        !self.votes.iter().any(|vote| matches!(vote.reply, Reply::Awaited))
+        !self.votes.iter().any(|vote| matches!(vote.reply, VoteReply::Awaited))
     }
 
     fn vote(&self, voter: NodeId) -> Option<&Vote> {

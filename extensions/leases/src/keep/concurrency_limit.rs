@@ -1,12 +1,12 @@
-//! [`Window`]: how many loads or saves of one name may run at once.
+//! [`ConcurrencyLimit`]: how many loads or saves of one name may run at once.
 //!
 //! The right number is about four for a thin link or a small pool of connections, and thousands for
-//! a distant database. So the window grows while calls take hardly longer than they do without a
+//! a distant database. So the limit grows while calls take hardly longer than they do without a
 //! queue, and shrinks when they queue somewhere or fail. Single calls of a healthy database differ
 //! widely, so only their average can show a queue.
 //!
 //! A node cannot tell the queue of other nodes from a database that has become slower. So it grows
-//! its window only while it adds hardly any time. Otherwise the nodes would outbid each other.
+//! its limit only while it adds hardly any time. Otherwise the nodes would outbid each other.
 
 use std::time::Duration;
 
@@ -23,10 +23,11 @@ const STREAK_MAX: u32 = 8;
 /// The rate in kB/s at which the state of a call is expected to travel at least.
 const RATE_MIN: u64 = 100;
 
-/// The most time that the size of its state adds to the [patience](Window::patience) with a call.
+/// The most time that the size of its state adds to the [timeout](ConcurrencyLimit::hang_timeout)
+/// of a call.
 const TRAVEL_TIME_MAX: Duration = Duration::from_secs(5);
 
-pub(super) struct Window {
+pub(super) struct ConcurrencyLimit {
     limit: usize,
     /// The moving average of the calls' times, once one has ended.
     average: Option<Duration>,
@@ -36,19 +37,19 @@ pub(super) struct Window {
     streak: Vec<Duration>,
 }
 
-impl Default for Window {
+impl Default for ConcurrencyLimit {
     fn default() -> Self {
         Self { limit: LIMIT_MIN, average: None, base: Duration::ZERO, streak: Vec::new() }
     }
 }
 
-impl Window {
+impl ConcurrencyLimit {
     pub(super) fn limit(&self) -> usize {
         self.limit
     }
 
     /// Returns the time after which a call with a state of `len` bytes counts as hanging.
-    pub(super) fn patience(&self, len: usize) -> Duration {
+    pub(super) fn hang_timeout(&self, len: usize) -> Duration {
         let travel_time = Duration::from_millis(len as u64 / RATE_MIN).min(TRAVEL_TIME_MAX);
         QUEUE_TIME + self.average.unwrap_or_default() * 4 + travel_time
     }

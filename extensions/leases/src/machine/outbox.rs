@@ -1,20 +1,20 @@
-//! [`Line`]: a holder's messages to one voter.
+//! [`VoterOutbox`]: a holder's messages to one voter.
 
 use std::collections::BTreeMap;
 use std::mem;
 
 use chinwag::protocol::time::{Instant, Now};
 
-use super::{Ask, Term, Ticket};
+use super::{Ask, LeaseId, Term};
 
 /// A holder's queue of requests for one voter. Only one message is in flight at a time, so requests
 /// keep their order, and requests queued meanwhile are sent as one batch.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct VoterOutbox {
     /// The newest unsent request for each attempt or lease.
-    pub(super) queued: BTreeMap<Ticket, Ask>,
+    pub(super) queued: BTreeMap<LeaseId, Ask>,
     /// The message in flight: the time just before it was sent, and its requests.
-    pub(super) sent: Option<(Now, Vec<(Ask, Ticket)>)>,
+    pub(super) sent: Option<(Now, Vec<(Ask, LeaseId)>)>,
     pub(super) renew_at: Instant,
     /// Whether the last call has failed. The voter then gets one message per window, and no new
     /// attempts, whose undos would pile up.
@@ -24,11 +24,11 @@ pub(super) struct Line {
     pub(super) silent_since: Option<Instant>,
 }
 
-impl Line {
+impl VoterOutbox {
     /// Takes all queued requests, records them as in flight, and returns them sorted for sending.
-    pub(super) fn send(&mut self, now: Now) -> Vec<(Ask, Ticket)> {
+    pub(super) fn send(&mut self, now: Now) -> Vec<(Ask, LeaseId)> {
         let queued = mem::take(&mut self.queued).into_iter();
-        let mut asks: Vec<_> = queued.map(|(ticket, ask)| (ask, ticket)).collect();
+        let mut asks: Vec<_> = queued.map(|(lease_id, ask)| (ask, lease_id)).collect();
         asks.sort_unstable();
 
         self.silent_since.get_or_insert(now.mono);
@@ -38,9 +38,9 @@ impl Line {
 
     /// Queues the undos of a failed message again. A voter that kept the attempt would refuse every
     /// heir of the present lease (rule 8).
-    pub(super) fn repeat_undos(&mut self, asks: &[(Ask, Ticket)]) {
+    pub(super) fn repeat_undos(&mut self, asks: &[(Ask, LeaseId)]) {
         let undos = asks.iter().filter(|(ask, _)| *ask == Ask::Undo);
-        self.queued.extend(undos.map(|&(ask, ticket)| (ticket, ask))); // rule 1
+        self.queued.extend(undos.map(|&(ask, lease_id)| (lease_id, ask))); // rule 1
     }
 
     /// Returns the time from which the voter counts as unreachable, unless it replies promptly
@@ -51,9 +51,9 @@ impl Line {
 
     /// Cancels an attempt to acquire a slot at this voter: removes the request from the queue if it
     /// is unsent, and otherwise queues an `Undo`.
-    pub(super) fn undo(&mut self, ticket: Ticket) {
-        if self.queued.remove(&ticket).is_none() {
-            self.queued.insert(ticket, Ask::Undo);
+    pub(super) fn undo(&mut self, lease_id: LeaseId) {
+        if self.queued.remove(&lease_id).is_none() {
+            self.queued.insert(lease_id, Ask::Undo);
         }
     }
 
