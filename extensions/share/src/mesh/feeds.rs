@@ -7,7 +7,7 @@ use chinwag::monitoring::Counter;
 use chinwag::{Member, NodeId};
 
 use super::protocol::{Detached, Effects, Protocol, Run, Sink, TaskWaker};
-use super::ticket::{Ticket, Tickets};
+use super::stream_token::{StreamToken, TokenCounter};
 
 /// The protocol version. A node announces an extension by storing this value in its metadata, under
 /// the extension's name.
@@ -23,12 +23,12 @@ pub(crate) fn announces<P: Protocol>(member: &Member) -> bool {
 pub(crate) struct Feeds<P: Protocol> {
     pub(crate) sink: P::Sink,
     all: BTreeMap<NodeId, Feed>,
-    tickets: Tickets,
+    tokens: TokenCounter,
     broken: Counter,
 }
 
 struct Feed {
-    ticket: Ticket,
+    token: StreamToken,
     phase: Phase,
 }
 
@@ -45,24 +45,24 @@ enum Phase {
 
 impl<P: Protocol> Feeds<P> {
     pub(super) fn new(sink: P::Sink, broken: Counter) -> Self {
-        Self { sink, all: BTreeMap::new(), tickets: Tickets::default(), broken }
+        Self { sink, all: BTreeMap::new(), tokens: TokenCounter::default(), broken }
     }
 
     /// Starts or cancels the stream from `member` after a membership change. With `READS_LEAVERS`,
-    /// the open stream of a member that has left is read to its end instead. Returns a ticket if
+    /// the open stream of a member that has left is read to its end instead. Returns a token if
     /// the caller must spawn a task to read a new stream.
     pub(super) fn handle_member(
         &mut self,
         member: &Member,
         effects: &mut Effects,
-    ) -> Option<Ticket> {
+    ) -> Option<StreamToken> {
         let run = Run::of(member);
         let is_live = member.state.is_live();
         let is_wanted = is_live && announces::<P>(member);
         effects.note_progress();
 
         if let Some(feed) = self.all.get_mut(&run.id) {
-            let is_same = feed.ticket.run == run;
+            let is_same = feed.token.run == run;
             let has_left = is_same && member.state == State::Left;
 
             // The end of another run of the member does not affect this stream.
@@ -86,15 +86,15 @@ impl<P: Protocol> Feeds<P> {
         if !is_wanted {
             return None;
         }
-        let ticket = self.tickets.issue(run, TaskWaker::default());
-        self.all.insert(run.id, Feed { ticket: ticket.clone(), phase: Phase::Opening });
-        Some(ticket)
+        let token = self.tokens.issue(run, TaskWaker::default());
+        self.all.insert(run.id, Feed { token: token.clone(), phase: Phase::Opening });
+        Some(token)
     }
 
     /// Cancels the streams of members that are missing from `view` or have restarted, after
     /// membership events were lost.
     pub(super) fn handle_lost_events(&mut self, view: &Snapshot, effects: &mut Effects) {
-        let runs = self.all.values().map(|feed| feed.ticket.run);
+        let runs = self.all.values().map(|feed| feed.token.run);
         let gone: Vec<_> = runs.filter(|run| view.get(run.id).map(Run::of) != Some(*run)).collect();
 
         for run in gone {
@@ -109,11 +109,11 @@ impl<P: Protocol> Feeds<P> {
 
     /// Returns the members that have left the cluster, and whose streams are still read.
     pub(crate) fn leavers(&self) -> impl Iterator<Item = Run> {
-        self.all.values().filter(|feed| feed.phase == Phase::Draining).map(|feed| feed.ticket.run)
+        self.all.values().filter(|feed| feed.phase == Phase::Draining).map(|feed| feed.token.run)
     }
 
-    pub(super) fn has(&self, ticket: &Ticket) -> bool {
-        self.all.get(&ticket.run.id).is_some_and(|feed| feed.ticket.number == ticket.number)
+    pub(super) fn has(&self, token: &StreamToken) -> bool {
+        self.all.get(&token.run.id).is_some_and(|feed| feed.token.number == token.number)
     }
 
     /// Tells the sink that `run` has missed a deadline, unless its stream has ended for good.
@@ -128,18 +128,18 @@ impl<P: Protocol> Feeds<P> {
     }
 
     fn phase(&self, run: Run) -> Option<Phase> {
-        self.all.get(&run.id).filter(|feed| feed.ticket.run == run).map(|feed| feed.phase)
+        self.all.get(&run.id).filter(|feed| feed.token.run == run).map(|feed| feed.phase)
     }
 
-    /// Records that a new stream is open. Here and below, `ticket` must have passed `has`.
-    pub(super) fn handle_attached(&mut self, ticket: &Ticket) {
-        self.all.entry(ticket.run.id).and_modify(|feed| feed.phase = Phase::Attached);
-        self.sink.attach(ticket.run, ticket.waker.clone());
+    /// Records that a new stream is open. Here and below, `token` must have passed `has`.
+    pub(super) fn handle_attached(&mut self, token: &StreamToken) {
+        self.all.entry(token.run.id).and_modify(|feed| feed.phase = Phase::Attached);
+        self.sink.attach(token.run, token.waker.clone());
     }
 
     /// Records that a stream has failed or could not be opened. Tells the sink once per outage.
-    pub(super) fn handle_broken(&mut self, ticket: &Ticket, effects: &mut Effects) {
-        let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
+    pub(super) fn handle_broken(&mut self, token: &StreamToken, effects: &mut Effects) {
+        let Some(feed) = self.all.get_mut(&token.run.id) else { return };
         let before = std::mem::replace(&mut feed.phase, Phase::Broken);
         let was_open = matches!(before, Phase::Attached | Phase::Draining);
         self.broken.add(was_open.into());
@@ -147,33 +147,33 @@ impl<P: Protocol> Feeds<P> {
         match before {
             Phase::Broken => {}
             // A member that has left accepts no new stream.
-            Phase::Draining => self.remove(ticket.run.id, Detached::Left, effects),
-            _ => self.sink.detach(ticket.run, Detached::Broken, effects),
+            Phase::Draining => self.remove(token.run.id, Detached::Left, effects),
+            _ => self.sink.detach(token.run, Detached::Broken, effects),
         }
         effects.note_progress();
     }
 
     /// Records that the member has sent all its data and is leaving.
-    pub(super) fn handle_finished(&mut self, ticket: &Ticket, effects: &mut Effects) {
-        let Some(feed) = self.all.get_mut(&ticket.run.id) else { return };
+    pub(super) fn handle_finished(&mut self, token: &StreamToken, effects: &mut Effects) {
+        let Some(feed) = self.all.get_mut(&token.run.id) else { return };
         let before = std::mem::replace(&mut feed.phase, Phase::Finished);
         if before == Phase::Draining {
-            self.all.remove(&ticket.run.id);
+            self.all.remove(&token.run.id);
         }
 
-        self.sink.detach(ticket.run, Detached::Finished, effects);
+        self.sink.detach(token.run, Detached::Finished, effects);
         effects.note_progress();
     }
 
     fn remove(&mut self, id: NodeId, how: Detached, effects: &mut Effects) {
         let Some(feed) = self.all.remove(&id) else { return };
-        effects.wake(&feed.ticket.waker);
+        effects.wake(&feed.token.waker);
         if feed.phase != Phase::Finished {
-            self.sink.detach(feed.ticket.run, how, effects);
+            self.sink.detach(feed.token.run, how, effects);
         }
     }
 
     pub(super) fn cancel_all(&mut self, effects: &mut Effects) {
-        std::mem::take(&mut self.all).values().for_each(|feed| effects.wake(&feed.ticket.waker));
+        std::mem::take(&mut self.all).values().for_each(|feed| effects.wake(&feed.token.waker));
     }
 }

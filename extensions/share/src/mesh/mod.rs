@@ -12,7 +12,7 @@ mod reader;
 mod roster;
 mod server;
 mod sessions;
-mod ticket;
+mod stream_token;
 mod wait;
 mod waiters;
 mod wire;
@@ -38,7 +38,7 @@ pub(crate) use self::server::Server;
 use self::sessions::Sessions;
 pub(crate) use self::wait::Probing;
 pub(crate) use self::waiters::ANY_VERSION;
-use self::waiters::Waiters;
+use self::waiters::AckWaiters;
 use crate::error::InitError;
 
 /// One extension's streams to and from all other members. The extension's handles, tasks and RPC
@@ -57,7 +57,7 @@ pub(crate) struct Mesh<P: Protocol> {
 pub(crate) struct State<P: Protocol> {
     pub(crate) sessions: Sessions<P>,
     pub(crate) feeds: Feeds<P>,
-    waiters: Waiters,
+    waiters: AckWaiters,
     /// The members that have not answered whether they run the extension, while this node was
     /// starting it. Frequent waits do not ask them again.
     silent: BTreeSet<Run>,
@@ -79,7 +79,7 @@ impl<P: Protocol> Mesh<P> {
         let state = State {
             sessions: Sessions::new(source),
             feeds: Feeds::new(sink, broken),
-            waiters: Waiters::default(),
+            waiters: AckWaiters::default(),
             silent: BTreeSet::new(),
             is_closed: false,
             is_finished: false,

@@ -14,7 +14,7 @@ use futures_lite::future::{or, yield_now};
 use super::feeds::Feeds;
 use super::protocol::{Effects, Protocol, Sink};
 use super::server::Server;
-use super::ticket::Ticket;
+use super::stream_token::StreamToken;
 use super::wire::{Attach, Ending, Open, Probe};
 use super::{Mesh, State};
 
@@ -32,19 +32,19 @@ const MOVE_PAUSE: Duration = Duration::from_millis(500);
 /// removed sooner, so it causes no warning.
 const WARN_AFTER: Duration = Duration::from_secs(3);
 
-/// Reads the stream from the member that `ticket` names, and reopens it after failures. Returns
-/// when the member finishes the stream, or `Feeds` invalidates the ticket.
-pub(super) async fn read<P: Protocol>(mesh: Arc<Mesh<P>>, ticket: Ticket) {
+/// Reads the stream from the member that `token` names, and reopens it after failures. Returns
+/// when the member finishes the stream, or `Feeds` invalidates the token.
+pub(super) async fn read<P: Protocol>(mesh: Arc<Mesh<P>>, token: StreamToken) {
     let is_withdrawn = |state: &mut State<P>, _: &mut _| {
-        if state.feeds.has(&ticket) { None } else { Some(()) }
+        if state.feeds.has(&token) { None } else { Some(()) }
     };
-    let reader = Reader { mesh: &mesh, ticket: &ticket };
-    or(mesh.until(&ticket.waker, is_withdrawn), reader.run()).await;
+    let reader = StreamReader { mesh: &mesh, token: &token };
+    or(mesh.until(&token.waker, is_withdrawn), reader.run()).await;
 }
 
-struct Reader<'a, P: Protocol> {
+struct StreamReader<'a, P: Protocol> {
     mesh: &'a Mesh<P>,
-    ticket: &'a Ticket,
+    token: &'a StreamToken,
 }
 
 /// The backoff state for consecutive failures of one stream.
@@ -54,17 +54,17 @@ struct Outage {
     is_logged: bool,
 }
 
-impl<P: Protocol> Reader<'_, P> {
+impl<P: Protocol> StreamReader<'_, P> {
     async fn run(&self) {
         let runtime = &self.mesh.runtime;
         let mut outage = None;
         loop {
             let mut attached_at = None;
             let Err(status) = self.read_session(&mut attached_at).await else {
-                self.with(|feeds, effects| feeds.handle_finished(self.ticket, effects));
+                self.with(|feeds, effects| feeds.handle_finished(self.token, effects));
                 return;
             };
-            self.with(|feeds, effects| feeds.handle_broken(self.ticket, effects));
+            self.with(|feeds, effects| feeds.handle_broken(self.token, effects));
 
             // A stream that has worked for a while begins a new outage, with the shortest pause.
             let now = runtime.now().mono;
@@ -87,7 +87,7 @@ impl<P: Protocol> Reader<'_, P> {
         let is_due = !outage.is_logged && now.since(outage.since) >= WARN_AFTER;
         if is_due && !self.mesh.is_leaving() {
             outage.is_logged = true;
-            let id = self.ticket.run.id;
+            let id = self.token.run.id;
             self.mesh.warn(&format!("the stream from member {id} keeps failing: {status}"));
         }
     }
@@ -104,7 +104,7 @@ impl<P: Protocol> Reader<'_, P> {
             let call = call.map_err(too_slow)??;
             if resumes.is_none() {
                 *attached_at = Some(runtime.now().mono);
-                self.with(|feeds, _| feeds.handle_attached(self.ticket));
+                self.with(|feeds, _| feeds.handle_attached(self.token));
             }
 
             let replaced = call.replaced();
@@ -122,7 +122,7 @@ impl<P: Protocol> Reader<'_, P> {
     /// of the session to continue, if any. No chunk is sent before then, so that the RPC layer can
     /// still move the call to another connection.
     async fn open(&self, resumes: Option<u64>) -> Result<StreamCall<Attach<P>>, Status> {
-        let source = self.ticket.run;
+        let source = self.token.run;
         // The block drops the handle of the node, which would keep it alive during the call.
         let (client, open) = {
             let ended = || Status::new(Code::Cancelled, "this node has ended");
@@ -154,13 +154,12 @@ impl<P: Protocol> Reader<'_, P> {
         // Each request gets a second `Some`, because `must_move` ends the loop below with `None`.
         let next = |state: &mut State<P>, _: &mut _| {
             let feeds = &mut state.feeds;
-            if !feeds.has(self.ticket) {
+            if !feeds.has(self.token) {
                 return None;
             }
-            feeds.sink.poll_request(self.ticket.run).map(Some)
+            feeds.sink.poll_request(self.token.run).map(Some)
         };
-        while let Some(request) =
-            or(&mut must_move, self.mesh.until(&self.ticket.waker, next)).await
+        while let Some(request) = or(&mut must_move, self.mesh.until(&self.token.waker, next)).await
         {
             if requests.send(&request).await.is_err() {
                 return pending().await;
@@ -175,7 +174,7 @@ impl<P: Protocol> Reader<'_, P> {
     /// leaves. The present stream then has to carry requests and updates until the end.
     async fn can_move(&self) -> bool {
         self.mesh.runtime.sleep(MOVE_PAUSE).await;
-        let Some(client) = self.mesh.client(self.ticket.run) else { return false };
+        let Some(client) = self.mesh.client(self.token.run) else { return false };
         if self.mesh.is_leaving() {
             return false;
         }
@@ -185,7 +184,7 @@ impl<P: Protocol> Reader<'_, P> {
     async fn apply(&self, updates: &mut CallReader<Attach<P>>) -> Result<(), Status> {
         while let Some(update) = updates.next().await {
             let update = update?;
-            self.with(|feeds, effects| feeds.sink.handle_update(self.ticket.run, &update, effects))
+            self.with(|feeds, effects| feeds.sink.handle_update(self.token.run, &update, effects))
                 .transpose()?;
 
             // Let subscribers on this thread read before their queues fill.
@@ -198,7 +197,7 @@ impl<P: Protocol> Reader<'_, P> {
     /// it if this reader task has been cancelled or replaced.
     fn with<T>(&self, work: impl FnOnce(&mut Feeds<P>, &mut Effects) -> T) -> Option<T> {
         self.mesh.with(|state, effects| {
-            if !state.feeds.has(self.ticket) {
+            if !state.feeds.has(self.token) {
                 return None;
             }
             Some(work(&mut state.feeds, effects))

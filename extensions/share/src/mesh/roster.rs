@@ -90,7 +90,7 @@ impl<P: Protocol> Roster<P> {
 
     fn see(&self, member: &Member) {
         let mesh = &self.0;
-        let ticket = mesh.with(|state, effects| {
+        let token = mesh.with(|state, effects| {
             // A member that is gone will not resume its stream, and must not hold up publishers.
             if !member.state.is_live() && state.sessions.is_parked(Run::of(member)) {
                 state.sessions.end(Run::of(member), effects);
@@ -98,8 +98,8 @@ impl<P: Protocol> Roster<P> {
             state.feeds.handle_member(member, effects)
         });
 
-        if let Some(ticket) = ticket {
-            drop(mesh.runtime.spawn(reader::read(mesh.clone(), ticket)));
+        if let Some(token) = token {
+            drop(mesh.runtime.spawn(reader::read(mesh.clone(), token)));
         }
     }
 

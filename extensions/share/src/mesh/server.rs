@@ -10,7 +10,7 @@ use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Status, View};
 use futures_lite::future::{or, yield_now};
 
 use super::protocol::{Effects, Protocol, Run, Source};
-use super::ticket::Ticket;
+use super::stream_token::StreamToken;
 use super::wire::{Attach, Ending, Open, Probe};
 use super::{Mesh, State};
 
@@ -68,7 +68,7 @@ impl<P: Protocol> StreamHandler<Attach<P>> for Server<P> {
 }
 
 impl<P: Protocol> Server<P> {
-    fn admit(&self, cx: &Context, open: &Open) -> Result<Stream<P>, Status> {
+    fn admit(&self, cx: &Context, open: &Open) -> Result<ServedStream<P>, Status> {
         let unavailable = |why: &str| Status::new(Code::Unavailable, why);
         if cx.caller().is_guest {
             return Err(Status::new(Code::AppError, format!("{} serves no guests", P::NAME)));
@@ -78,7 +78,7 @@ impl<P: Protocol> Server<P> {
         }
 
         let reader = Run { id: cx.caller().id, epoch: open.reader };
-        let ticket = self.0.with(|state, effects| {
+        let token = self.0.with(|state, effects| {
             if state.is_finished {
                 return Err(unavailable("the member has left"));
             }
@@ -87,7 +87,7 @@ impl<P: Protocol> Server<P> {
                 None => Ok(state.sessions.begin(reader, effects)),
             }
         })?;
-        Ok(Stream { mesh: self.0.clone(), ticket, is_moving: AtomicBool::new(false) })
+        Ok(ServedStream { mesh: self.0.clone(), token, is_moving: AtomicBool::new(false) })
     }
 }
 
@@ -97,9 +97,9 @@ fn dropped() -> Status {
 
 /// The serving end of one stream to a reader. Dropping it ends the reader's session, unless another
 /// stream has resumed the session.
-struct Stream<P: Protocol> {
+struct ServedStream<P: Protocol> {
     mesh: Arc<Mesh<P>>,
-    ticket: Ticket,
+    token: StreamToken,
     /// Whether the reader has asked to move the stream to another connection. Setting it needs no
     /// wake-up, because `write` is polled right after `read`.
     is_moving: AtomicBool,
@@ -110,17 +110,17 @@ enum Step {
     End(Ending),
 }
 
-impl<P: Protocol> Stream<P> {
+impl<P: Protocol> ServedStream<P> {
     /// Passes the reader's requests to the source state machine. When they end, marks the stream as
     /// moving to another connection. Returns only on failure.
     async fn read(&self, mut requests: Incoming<P::Request>) -> Result<Ending, Status> {
         while let Some(request) = requests.next().await {
             let request = request?;
             self.mesh.with(|state, effects| {
-                if !state.sessions.has(&self.ticket) {
+                if !state.sessions.has(&self.token) {
                     return Err(dropped());
                 }
-                Ok(state.sessions.source.handle_request(self.ticket.run, &request, effects)?)
+                Ok(state.sessions.source.handle_request(self.token.run, &request, effects)?)
             })?;
         }
 
@@ -134,7 +134,7 @@ impl<P: Protocol> Stream<P> {
 
         loop {
             let next = |state: &mut _, effects: &mut _| self.poll_step(state, effects);
-            match self.mesh.until(&self.ticket.waker, next).await {
+            match self.mesh.until(&self.token.waker, next).await {
                 Step::Send(update) => updates.send_encoded(&update).await?,
                 Step::End(ending) => return Ok(ending),
             }
@@ -145,17 +145,17 @@ impl<P: Protocol> Stream<P> {
     /// Returns the next thing for `write` to do, or `None` if it has to wait.
     fn poll_step(&self, state: &mut State<P>, effects: &mut Effects) -> Option<Step> {
         let sessions = &mut state.sessions;
-        if !sessions.has(&self.ticket) {
+        if !sessions.has(&self.token) {
             return None;
         }
 
         // A leaving node would refuse the next stream, so it keeps this one to the end.
         if self.is_moving.load(Ordering::Relaxed) && !self.mesh.is_leaving() {
-            sessions.park(self.ticket.run);
-            return Some(Step::End(Ending::Moved(self.ticket.number)));
+            sessions.park(self.token.run);
+            return Some(Step::End(Ending::Moved(self.token.number)));
         }
 
-        match sessions.source.poll_update(self.ticket.run, effects) {
+        match sessions.source.poll_update(self.token.run, effects) {
             Some(update) => Some(Step::Send(update)),
             // The stream finishes only after the last queued update.
             None if state.is_finished => Some(Step::End(Ending::Finished)),
@@ -167,17 +167,17 @@ impl<P: Protocol> Stream<P> {
     /// `write` is blocked by flow control.
     async fn cut(&self) -> Result<Ending, Status> {
         let has_ended = |state: &mut State<P>, _: &mut _| {
-            if state.sessions.has(&self.ticket) { None } else { Some(dropped()) }
+            if state.sessions.has(&self.token) { None } else { Some(dropped()) }
         };
-        Err(self.mesh.until(&self.ticket.waker, has_ended).await)
+        Err(self.mesh.until(&self.token.waker, has_ended).await)
     }
 }
 
-impl<P: Protocol> Drop for Stream<P> {
+impl<P: Protocol> Drop for ServedStream<P> {
     fn drop(&mut self) {
         self.mesh.with(|state, effects| {
-            if state.sessions.has(&self.ticket) {
-                state.sessions.end(self.ticket.run, effects);
+            if state.sessions.has(&self.token) {
+                state.sessions.end(self.token.run, effects);
             }
         });
     }

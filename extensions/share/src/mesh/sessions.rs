@@ -4,54 +4,54 @@
 use std::collections::BTreeMap;
 
 use super::protocol::{Effects, Protocol, Run, Source, TaskWaker};
-use super::ticket::{Ticket, Tickets};
+use super::stream_token::{StreamToken, TokenCounter};
 
 /// The serving side of an extension's streams: the state machine that produces updates, and a
 /// session (state that outlasts a change of connection) for each member that reads them.
 pub(crate) struct Sessions<P: Protocol> {
     pub(crate) source: P::Source,
     all: BTreeMap<Run, Session>,
-    tickets: Tickets,
+    tokens: TokenCounter,
 }
 
 struct Session {
-    ticket: Ticket,
+    token: StreamToken,
     /// Whether the session's stream has ended with `Moved`, and the reader has not resumed it yet.
     is_parked: bool,
 }
 
 impl<P: Protocol> Sessions<P> {
     pub(super) fn new(source: P::Source) -> Self {
-        Self { source, all: BTreeMap::new(), tickets: Tickets::default() }
+        Self { source, all: BTreeMap::new(), tokens: TokenCounter::default() }
     }
 
     /// Begins a session (this node's state for one reading member) for `reader`, and ends its
-    /// earlier one, if any. Returns the ticket that identifies the new session's stream.
-    pub(super) fn begin(&mut self, reader: Run, effects: &mut Effects) -> Ticket {
+    /// earlier one, if any. Returns the token that identifies the new session's stream.
+    pub(super) fn begin(&mut self, reader: Run, effects: &mut Effects) -> StreamToken {
         self.end(reader, effects);
-        let ticket = self.tickets.issue(reader, TaskWaker::default());
-        self.source.attach(reader, ticket.waker.clone());
-        self.all.insert(reader, Session { ticket: ticket.clone(), is_parked: false });
-        ticket
+        let token = self.tokens.issue(reader, TaskWaker::default());
+        self.source.attach(reader, token.waker.clone());
+        self.all.insert(reader, Session { token: token.clone(), is_parked: false });
+        token
     }
 
-    /// Resumes the session of `reader` on a new stream, and returns that stream's ticket. Returns
+    /// Resumes the session of `reader` on a new stream, and returns that stream's token. Returns
     /// `None` unless the session is parked (waiting for a new stream) under `number`.
     pub(super) fn resume(
         &mut self,
         reader: Run,
         number: u64,
         effects: &mut Effects,
-    ) -> Option<Ticket> {
+    ) -> Option<StreamToken> {
         let session = self.all.get_mut(&reader)?;
-        if !session.is_parked || session.ticket.number != number {
+        if !session.is_parked || session.token.number != number {
             return None;
         }
 
-        let ticket = self.tickets.issue(reader, session.ticket.waker.clone());
-        *session = Session { ticket: ticket.clone(), is_parked: false };
+        let token = self.tokens.issue(reader, session.token.waker.clone());
+        *session = Session { token: token.clone(), is_parked: false };
         effects.note_progress();
-        Some(ticket)
+        Some(token)
     }
 
     pub(super) fn park(&mut self, reader: Run) {
@@ -63,8 +63,8 @@ impl<P: Protocol> Sessions<P> {
         self.all.get(&reader).is_some_and(|session| session.is_parked)
     }
 
-    pub(super) fn has(&self, ticket: &Ticket) -> bool {
-        self.all.get(&ticket.run).is_some_and(|session| session.ticket.number == ticket.number)
+    pub(super) fn has(&self, token: &StreamToken) -> bool {
+        self.all.get(&token.run).is_some_and(|session| session.token.number == token.number)
     }
 
     /// Discards this node's state for the reading member `reader`, if any, and wakes the stream to
@@ -72,7 +72,7 @@ impl<P: Protocol> Sessions<P> {
     pub(crate) fn end(&mut self, reader: Run, effects: &mut Effects) {
         if let Some(session) = self.all.remove(&reader) {
             self.source.detach(reader, effects);
-            effects.wake(&session.ticket.waker);
+            effects.wake(&session.token.waker);
             effects.note_progress();
         }
     }
@@ -84,6 +84,6 @@ impl<P: Protocol> Sessions<P> {
     }
 
     pub(super) fn wake_all(&self, effects: &mut Effects) {
-        self.all.values().for_each(|session| effects.wake(&session.ticket.waker));
+        self.all.values().for_each(|session| effects.wake(&session.token.waker));
     }
 }

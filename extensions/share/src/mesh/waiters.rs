@@ -1,4 +1,4 @@
-//! [`Waiters`]: the calls that wait for a member's acknowledgement, in the order of the versions
+//! [`AckWaiters`]: the calls that wait for a member's acknowledgement, in the order of the versions
 //! that they need.
 //!
 //! A *version* is the number that a member acknowledges: that of a change to the registry, or of a
@@ -13,7 +13,7 @@ use super::protocol::{Run, TaskWaker};
 pub(crate) const ANY_VERSION: u64 = 0;
 
 #[derive(Default)]
-pub(super) struct Waiters {
+pub(super) struct AckWaiters {
     all: BTreeMap<WaiterId, TaskWaker>,
     last_number: u64,
 }
@@ -26,7 +26,7 @@ pub(super) struct WaiterId {
     number: u64,
 }
 
-impl Waiters {
+impl AckWaiters {
     /// Adds a call that waits until `member` acknowledges `version` or a later one.
     pub(super) fn insert(&mut self, member: Run, version: u64, waker: TaskWaker) -> WaiterId {
         self.last_number += 1;

@@ -4,8 +4,8 @@
 use chinwag::cluster::Epoch;
 use chinwag::{Bytes, NodeId, body};
 
-use super::journal::Journal;
 use super::mirrors::Mirrors;
+use super::own_entries::OwnEntries;
 use super::table::{Gauges, Table};
 use super::wire::Update;
 use crate::mesh::protocol::{Effects, Run, Sink, Source, TaskWaker};
@@ -36,14 +36,14 @@ fn a_batch_is_read_whole() {
 #[test]
 fn a_batch_is_written_alike() {
     let effects = &mut Effects::default();
-    let mut journal = Journal::new(1_024);
-    journal.attach(RUN, TaskWaker::default());
-    journal.store(&"shard/7".into(), &"ready".into(), effects);
-    journal.store(&"shard/8".into(), &"loading".into(), effects);
-    assert_eq!(journal.poll_update(RUN, effects), Some(read("first.bin")));
+    let mut own_entries = OwnEntries::new(1_024);
+    own_entries.attach(RUN, TaskWaker::default());
+    own_entries.store(&"shard/7".into(), &"ready".into(), effects);
+    own_entries.store(&"shard/8".into(), &"loading".into(), effects);
+    assert_eq!(own_entries.poll_update(RUN, effects), Some(read("first.bin")));
 
-    journal.remove("shard/7", effects);
-    journal.store(&"shard/8".into(), &"ready".into(), effects);
-    journal.store(&"shard/9".into(), &Bytes::new(), effects);
-    assert_eq!(journal.poll_update(RUN, effects), Some(read("batch.bin")));
+    own_entries.remove("shard/7", effects);
+    own_entries.store(&"shard/8".into(), &"ready".into(), effects);
+    own_entries.store(&"shard/9".into(), &Bytes::new(), effects);
+    assert_eq!(own_entries.poll_update(RUN, effects), Some(read("batch.bin")));
 }

@@ -26,11 +26,11 @@ struct Mirror {
     /// The size of each entry's key and value in bytes, by key.
     lens: BTreeMap<Arc<str>, usize>,
     len: usize,
-    stream: Option<Stream>,
+    stream: Option<MirrorStream>,
 }
 
 #[derive(Default)]
-struct Stream {
+struct MirrorStream {
     waker: TaskWaker,
     /// The changes received for the current batch, buffered until its last chunk arrives. `None` is
     /// a removal.
@@ -66,7 +66,8 @@ impl Mirrors {
 
 impl Sink<Entries> for Mirrors {
     fn attach(&mut self, source: Run, waker: TaskWaker) {
-        self.all.entry(source).or_default().stream = Some(Stream { waker, ..Stream::default() });
+        self.all.entry(source).or_default().stream =
+            Some(MirrorStream { waker, ..MirrorStream::default() });
     }
 
     fn handle_update(
@@ -153,7 +154,7 @@ impl Sink<Entries> for Mirrors {
     }
 }
 
-impl Stream {
+impl MirrorStream {
     fn stage(&mut self, update: &View<Update>, len_max: usize) -> Result<(), Refusal> {
         for item in update.items.iter() {
             let value = item.value.as_ref().map(|value| value.as_slice());

@@ -2,9 +2,9 @@
 
 pub(crate) mod changes;
 pub(crate) mod entry;
-mod journal;
 mod last_values;
 mod mirrors;
+mod own_entries;
 mod table;
 mod watchers;
 mod wire;
@@ -22,8 +22,8 @@ use futures_util::future::BoxFuture;
 
 use self::changes::Changes;
 use self::entry::Entry;
-use self::journal::Journal;
 use self::mirrors::Mirrors;
+use self::own_entries::OwnEntries;
 use self::table::{Gauges, Table};
 use crate::error::{InitError, SetError, SyncError};
 use crate::limits::{MEMBER_LEN_DEFAULT, TIMEOUT_DEFAULT};
@@ -97,7 +97,7 @@ impl RegistryExtension {
             node.counter("chinwag_registry_broken_streams_total", "Streams that have broken.")?;
 
         let sink = Mirrors::new(Table::new(gauges), self.member_len_max);
-        let mesh = Mesh::start(node, Journal::new(self.member_len_max), sink, broken)?;
+        let mesh = Mesh::start(node, OwnEntries::new(self.member_len_max), sink, broken)?;
 
         let condition = node.condition("registry");
         condition.set_grace(Grace::Usual);
@@ -217,13 +217,13 @@ impl Registry {
                 return Err(SetError::Closed);
             }
 
-            let journal = &mut state.sessions.source;
-            journal.check(by_key.iter().map(|(key, value)| (key, value.as_ref())))?;
+            let own_entries = &mut state.sessions.source;
+            own_entries.check(by_key.iter().map(|(key, value)| (key, value.as_ref())))?;
 
             for (key, value) in by_key {
                 let has_changed = match &value {
-                    Some(value) => journal.store(&key, value, effects),
-                    None => journal.remove(&key, effects).is_some(),
+                    Some(value) => own_entries.store(&key, value, effects),
+                    None => own_entries.remove(&key, effects).is_some(),
                 };
                 if has_changed {
                     state.feeds.sink.table.put(key, self.own, value, effects);
@@ -347,7 +347,7 @@ impl Protocol for Entries {
     const READS_LEAVERS: bool = false;
     type Request = wire::Ack;
     type Update = wire::Update;
-    type Source = Journal;
+    type Source = OwnEntries;
     type Sink = Mirrors;
 
     /// Waits until the connected readers have applied the changes so far, because they drop this
@@ -359,9 +359,10 @@ impl Protocol for Entries {
         }
 
         let behind = |state: &State<Self>, view: &Snapshot| {
-            let journal = &state.sessions.source;
+            let own_entries = &state.sessions.source;
             let runs = view.members().iter().map(Run::of);
-            runs.filter(|run| journal.has_begun(*run) && !journal.is_acked(*run, version)).collect()
+            runs.filter(|run| own_entries.has_begun(*run) && !own_entries.is_acked(*run, version))
+                .collect()
         };
         mesh.wait_for_none(mesh.runtime.now().mono + timeout, version, behind).await;
     }

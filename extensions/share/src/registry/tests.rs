@@ -2,7 +2,7 @@ use chinwag::cluster::Epoch;
 use chinwag::{NodeId, body};
 
 use super::entry::Change;
-use super::wire::{Item, Update};
+use super::wire::{ChangedEntry, Update};
 use super::*;
 use crate::mesh::protocol::{Effects, Refusal, Sink, Source, TaskWaker};
 
@@ -23,8 +23,8 @@ fn apply_encoded(mirrors: &mut Mirrors, bytes: Bytes) -> Result<(), Refusal> {
     mirrors.handle_update(RUN, &body::decode::<Update>(bytes).unwrap(), &mut Effects::default())
 }
 
-fn set(journal: &mut Journal, key: &str, len: usize) {
-    journal.set(&key.into(), &vec![1; len].into(), &mut Effects::default()).expect("it fits");
+fn set(own_entries: &mut OwnEntries, key: &str, len: usize) {
+    own_entries.set(&key.into(), &vec![1; len].into(), &mut Effects::default()).expect("it fits");
 }
 
 #[test]
@@ -34,14 +34,14 @@ fn the_messages_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
 
 #[test]
 fn a_cut_of_many_chunks_is_applied_at_once_whatever_changes_meanwhile() {
-    let mut journal = Journal::new(1 << 20);
+    let mut own_entries = OwnEntries::new(1 << 20);
     let mut mirrors = mirrors(1 << 20);
-    journal.attach(RUN, TaskWaker::default());
-    (0..1_000).for_each(|key| set(&mut journal, &key.to_string(), 0));
-    (0..8).for_each(|key| set(&mut journal, &format!("big {key}"), 32 * 1024 - 5));
+    own_entries.attach(RUN, TaskWaker::default());
+    (0..1_000).for_each(|key| set(&mut own_entries, &key.to_string(), 0));
+    (0..8).for_each(|key| set(&mut own_entries, &format!("big {key}"), 32 * 1024 - 5));
     let mut counts = Vec::new();
-    while let Some(update) = journal.poll_update(RUN, &mut Effects::default()) {
-        journal.remove("big 7", &mut Effects::default());
+    while let Some(update) = own_entries.poll_update(RUN, &mut Effects::default()) {
+        own_entries.remove("big 7", &mut Effects::default());
         apply_encoded(&mut mirrors, update).expect("accepted");
         counts.push(mirrors.table.list("").count());
     }
@@ -50,19 +50,19 @@ fn a_cut_of_many_chunks_is_applied_at_once_whatever_changes_meanwhile() {
 
 #[test]
 fn keys_that_come_and_go_cost_a_stalled_reader_and_a_stalled_watch_nothing() {
-    let mut journal = Journal::new(100);
+    let mut own_entries = OwnEntries::new(100);
     let mut table = Table::new(Gauges::default());
     let effects = &mut Effects::default();
-    journal.attach(RUN, TaskWaker::default());
-    journal.poll_update(RUN, effects).expect("the first cut");
+    own_entries.attach(RUN, TaskWaker::default());
+    own_entries.poll_update(RUN, effects).expect("the first cut");
     let watch = table.watch("", TaskWaker::default());
     for key in (0..1_000).map(|key| key.to_string()) {
-        set(&mut journal, &key, 50);
-        journal.remove(&key, effects);
+        set(&mut own_entries, &key, 50);
+        own_entries.remove(&key, effects);
         table.put(key.as_str().into(), RUN, Some(Bytes::new()), effects);
         table.put(key.into(), RUN, None, effects);
     }
-    let cut = body::decode::<Update>(journal.poll_update(RUN, effects).expect("a cut"));
+    let cut = body::decode::<Update>(own_entries.poll_update(RUN, effects).expect("a cut"));
     assert_eq!(cut.expect("decoded").items.len(), 0);
     assert_eq!(table.poll_change(&watch), None);
 }
@@ -86,7 +86,7 @@ fn a_busy_key_starves_no_other_and_a_prefix_may_end_within_a_character() {
 #[test]
 fn a_reader_refuses_more_than_its_limits() {
     let update = |key: &str, len, completes| Update {
-        items: vec![Item { key: key.into(), value: Some(vec![0; len]) }],
+        items: vec![ChangedEntry { key: key.into(), value: Some(vec![0; len]) }],
         completes,
     };
     assert!(apply(&mut mirrors(1 << 20), &update("k", 32 * 1024, Some(1))).is_err());

@@ -9,13 +9,13 @@ use chinwag::message;
 #[derive(Default)]
 pub(crate) struct Update {
     /// The entries that were set or removed. A later item for a key replaces an earlier one.
-    pub(super) items: Vec<Item>,
+    pub(super) items: Vec<ChangedEntry>,
     /// The sender's version if this is the last chunk of the cut, and otherwise `None`.
     pub(super) completes: Option<u64>,
 }
 
 #[message]
-pub(super) struct Item {
+pub(super) struct ChangedEntry {
     pub(super) key: String,
     /// The new value, or `None` if the entry was removed.
     pub(super) value: Option<Vec<u8>>,

@@ -8,7 +8,7 @@ use chinwag::{Bytes, View};
 
 use super::Messages;
 use super::backlog::{Backlog, SharedRecord, WhenFull};
-use super::waiters::Waiters;
+use super::waiters::SpaceWaiters;
 use super::wire::{Message, Record, Request};
 use crate::limits::{BACKLOG_LEN_MAX, TOPIC_LEN_MAX, TOPICS_MAX};
 use crate::mesh::protocol::{Effects, Refusal, Run, Source, TaskWaker};
@@ -20,7 +20,7 @@ const CONFIRMED_LEN_MAX: usize = 8 * BACKLOG_LEN_MAX;
 
 /// The sending side of the topics: each member's subscribed topics and queue of unsent messages.
 pub(crate) struct Publisher {
-    readers: BTreeMap<Run, Reader>,
+    readers: BTreeMap<Run, ReaderState>,
     by_topic: BTreeMap<Arc<str>, Vec<Run>>,
     /// The latest messages, which have one topic and are in no send queue yet. Adding a message
     /// here takes the same time for any number of subscribers.
@@ -32,12 +32,12 @@ pub(crate) struct Publisher {
 
 /// The publisher's state for one member that has a stream from it.
 #[derive(Default)]
-struct Reader {
+struct ReaderState {
     waker: TaskWaker,
     topics: BTreeSet<Arc<str>>,
     has_named_all: bool,
     backlog: Backlog,
-    waiters: Waiters,
+    waiters: SpaceWaiters,
 }
 
 impl Publisher {
@@ -104,7 +104,7 @@ impl Publisher {
     }
 
     /// Returns the `publish` calls that wait for the send queue of `reader`, if it has a stream.
-    pub(super) fn waiters(&mut self, reader: Run) -> Option<&mut Waiters> {
+    pub(super) fn waiters(&mut self, reader: Run) -> Option<&mut SpaceWaiters> {
         self.readers.get_mut(&reader).map(|reader| &mut reader.waiters)
     }
 
@@ -119,7 +119,7 @@ impl Publisher {
 
 impl Source<Messages> for Publisher {
     fn attach(&mut self, reader: Run, waker: TaskWaker) {
-        self.readers.insert(reader, Reader { waker, ..Reader::default() });
+        self.readers.insert(reader, ReaderState { waker, ..ReaderState::default() });
     }
 
     fn has_begun(&self, reader: Run) -> bool {
@@ -188,7 +188,7 @@ impl Source<Messages> for Publisher {
             self.queue_batch();
         }
 
-        let Reader { backlog, waiters, .. } = self.readers.get_mut(&reader)?;
+        let ReaderState { backlog, waiters, .. } = self.readers.get_mut(&reader)?;
         let chunk = backlog.pop_chunk();
         waiters.reset_stall();
 

@@ -29,7 +29,7 @@ pub(crate) struct Subscribers {
     /// The subscribed topics by their sequence numbers, which rise in the order of subscribing.
     topics: BTreeMap<u64, Topic>,
     last_number: u64,
-    streams: BTreeMap<Run, Stream>,
+    streams: BTreeMap<Run, PublisherStream>,
     /// The publishers that missed a confirmation deadline. `subscribe` does not wait for them
     /// until they have confirmed all topics.
     late: BTreeSet<Run>,
@@ -53,7 +53,7 @@ struct Topic {
 /// The state of the stream from one publisher: which topics were sent to it, and which it
 /// confirmed.
 #[derive(Default)]
-struct Stream {
+struct PublisherStream {
     waker: TaskWaker,
     /// The highest sequence number of a topic sent to the publisher, or `None` before the first
     /// request.
@@ -226,7 +226,7 @@ impl Topic {
 
 impl Sink<Messages> for Subscribers {
     fn attach(&mut self, source: Run, waker: TaskWaker) {
-        self.streams.insert(source, Stream { waker, ..Stream::default() });
+        self.streams.insert(source, PublisherStream { waker, ..PublisherStream::default() });
     }
 
     fn handle_update(

@@ -1,4 +1,4 @@
-//! [`Waiters`]: the `publish` calls that wait for space in one member's send queue.
+//! [`SpaceWaiters`]: the `publish` calls that wait for space in one member's send queue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::mesh::protocol::{Effects, TaskWaker};
 
 /// The calls that wait for one full send queue, and the time for which that queue has not moved.
 #[derive(Default)]
-pub(super) struct Waiters {
+pub(super) struct SpaceWaiters {
     /// The waker and the message size, in bytes, of each call, by the call's sequence number.
     calls: BTreeMap<u64, (TaskWaker, usize)>,
     stalled_for: Duration,
@@ -17,7 +17,7 @@ pub(super) struct Waiters {
     counted_at: Option<Instant>,
 }
 
-impl Waiters {
+impl SpaceWaiters {
     pub(super) fn insert(&mut self, number: u64, waker: TaskWaker, len: usize) {
         self.calls.insert(number, (waker, len));
     }

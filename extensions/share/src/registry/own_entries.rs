@@ -1,4 +1,4 @@
-//! [`Journal`]: this node's own entries, and the progress of replicating them to each member.
+//! [`OwnEntries`]: this node's own entries, and the progress of replicating them to each member.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chinwag::{Bytes, View};
 
 use super::Entries;
-use super::wire::{Ack, Item, Update};
+use super::wire::{Ack, ChangedEntry, Update};
 use crate::error::SetError;
 use crate::limits::ENTRY_LEN_MAX;
 use crate::mesh::protocol::{Effects, Refusal, Run, Source, TaskWaker, encode};
@@ -19,18 +19,18 @@ const ITEM_LEN: usize = 32;
 
 /// The sending side of the registry: this node's own entries, and each reading member's progress.
 /// It keeps no history, so a slow reader gets only the newest values.
-pub(crate) struct Journal {
-    by_key: BTreeMap<Arc<str>, Arc<Record>>,
-    by_version: BTreeMap<u64, Arc<Record>>,
+pub(crate) struct OwnEntries {
+    by_key: BTreeMap<Arc<str>, Arc<OwnEntry>>,
+    by_version: BTreeMap<u64, Arc<OwnEntry>>,
     /// A counter that rises by one each time an entry is changed or removed.
     version: u64,
     /// The total size of this node's keys and values, in bytes.
     len: usize,
     len_max: usize,
-    readers: BTreeMap<Run, Reader>,
+    readers: BTreeMap<Run, ReaderProgress>,
 }
 
-struct Record {
+struct OwnEntry {
     key: Arc<str>,
     value: Bytes,
     version: u64,
@@ -39,7 +39,7 @@ struct Record {
 }
 
 #[derive(Default)]
-struct Reader {
+struct ReaderProgress {
     waker: TaskWaker,
     /// The journal version of the latest cut (atomic batch of changes) begun for this reader, or
     /// `None` before the first.
@@ -53,10 +53,10 @@ struct Reader {
 
 enum Unsent {
     Removed(Arc<str>),
-    Set(Arc<Record>),
+    Set(Arc<OwnEntry>),
 }
 
-impl Journal {
+impl OwnEntries {
     pub(super) fn new(len_max: usize) -> Self {
         Self {
             by_key: BTreeMap::new(),
@@ -82,7 +82,7 @@ impl Journal {
         self.readers.get(&reader).is_some_and(|reader| reader.acked >= Some(version))
     }
 
-    /// Calls [`Journal::store`] if [`Journal::check`] allows it.
+    /// Calls [`OwnEntries::store`] if [`OwnEntries::check`] allows it.
     pub(super) fn set(
         &mut self,
         key: &Arc<str>,
@@ -127,7 +127,7 @@ impl Journal {
         self.advance(effects);
         let version = self.version;
         let since = old.as_ref().map_or(self.version, |old| old.since);
-        let record = Arc::new(Record { key: key.clone(), value: value.clone(), version, since });
+        let record = Arc::new(OwnEntry { key: key.clone(), value: value.clone(), version, since });
 
         if let Some(old) = old {
             self.by_version.remove(&old.version);
@@ -162,9 +162,9 @@ impl Journal {
     }
 }
 
-impl Source<Entries> for Journal {
+impl Source<Entries> for OwnEntries {
     fn attach(&mut self, reader: Run, waker: TaskWaker) {
-        self.readers.insert(reader, Reader { waker, ..Reader::default() });
+        self.readers.insert(reader, ReaderProgress { waker, ..ReaderProgress::default() });
     }
 
     fn has_begun(&self, reader: Run) -> bool {
@@ -214,18 +214,18 @@ impl Source<Entries> for Journal {
     }
 }
 
-impl Reader {
+impl ReaderProgress {
     /// Removes unsent items until they fill a chunk, and returns them.
-    fn pop_items(&mut self) -> Vec<Item> {
+    fn pop_items(&mut self) -> Vec<ChangedEntry> {
         let mut items = Vec::new();
         let mut len = 0;
         while len < CHUNK_LEN
             && let Some(unsent) = self.unsent.pop_front()
         {
             let item = match unsent {
-                Unsent::Removed(key) => Item { key: key.to_string(), value: None },
+                Unsent::Removed(key) => ChangedEntry { key: key.to_string(), value: None },
                 Unsent::Set(record) => {
-                    Item { key: record.key.to_string(), value: Some(record.value.to_vec()) }
+                    ChangedEntry { key: record.key.to_string(), value: Some(record.value.to_vec()) }
                 }
             };
             len += ITEM_LEN + item.key.len() + item.value.as_ref().map_or(0, Vec::len);
