@@ -102,15 +102,15 @@ impl Replica {
     }
 
     /// Confirms a purge as [`SavedState::handle_confirm`] does, and raises the replica's generation
-    /// in the same save. `horizon` is the greatest stamp of the purge's tombstones. Returns whether
-    /// the replica has confirmed.
+    /// in the same save. `purge_stamp` is the greatest stamp of the purge's tombstones. Returns
+    /// whether the replica has confirmed.
     pub(crate) async fn confirm(
         &self,
         coordinator: &ReplicaSummary,
-        horizon: Timestamp,
+        purge_stamp: Timestamp,
     ) -> Result<bool, Failure> {
         let confirmed = self.amend(|state| {
-            let is_confirmed = state.handle_confirm(coordinator, horizon);
+            let is_confirmed = state.handle_confirm(coordinator, purge_stamp);
             if is_confirmed {
                 self.count_confirmation(state);
             }

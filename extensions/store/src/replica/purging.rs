@@ -74,14 +74,14 @@ impl Replica {
         Ok(())
     }
 
-    /// Drops those of `documents` that are stamped at or before `horizon`, because the voters may
+    /// Drops those of `documents` that are stamped at or before `stamp_max`, because the voters may
     /// have deleted and purged them without this replica (PROTOCOL.md §6.5.6). Drops nothing unless
     /// the replica is still joining. Returns the number of documents that were dropped.
     pub(crate) async fn drop_zombies(
         self: &Arc<Self>,
         keyspace: &str,
         mut documents: Vec<(Key, Version)>,
-        horizon: Timestamp,
+        stamp_max: Timestamp,
     ) -> Result<usize, Failure> {
         let replica = self.clone();
         let keyspace = keyspace.to_owned();
@@ -93,7 +93,7 @@ impl Replica {
                 return Ok(0);
             }
             // A later document is not known to be purged, so it may be a write that has not spread.
-            documents.retain(|(_, version)| version.stamp <= horizon);
+            documents.retain(|(_, version)| version.stamp <= stamp_max);
 
             // The vetting mark claims that this replica has all `LocalQuorum` writes of its data
             // centre. A dropped document may be such a write, so the mark is voided first

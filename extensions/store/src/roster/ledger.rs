@@ -172,7 +172,7 @@ impl ArchivedRawMissedPurges {
     /// Validates the generation and the horizon. The error names `field`.
     fn check(&self, bounds: &Bounds, field: &'static str) -> Result<MissedPurges, Invalid> {
         let generation = self.generation.check(field)?;
-        Ok(MissedPurges { generation, horizon: self.horizon.check_horizon(bounds, field)? })
+        Ok(MissedPurges { generation, horizon: self.horizon.check_purge_record(bounds, field)? })
     }
 }
 
@@ -221,7 +221,7 @@ impl ArchivedRawLedger {
             rest: self.rest.check(bounds, "the absence of all others")?,
             has_latest_generation: self.has_latest_generation,
             generation: self.generation.check("the generation that the sender is cleansed of")?,
-            watermark: self.watermark.check_horizon(bounds, "the floor")?,
+            watermark: self.watermark.check_purge_record(bounds, "the floor")?,
         })
     }
 }

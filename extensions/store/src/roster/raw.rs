@@ -47,13 +47,13 @@ pub(crate) struct Bounds {
     /// The latest accepted timestamp of a document.
     stamp: Timestamp,
     /// The latest accepted timestamp in a peer's purge records.
-    horizon: Timestamp,
+    purge_record: Timestamp,
 }
 
 impl Bounds {
     /// Returns the bounds for a receiver whose wall clock reads `wall`.
     pub(crate) fn at(wall: WallTime) -> Self {
-        Self { stamp: later(wall, STAMP_AHEAD_MAX), horizon: later(wall, CLOCK_APART_MAX) }
+        Self { stamp: later(wall, STAMP_AHEAD_MAX), purge_record: later(wall, CLOCK_APART_MAX) }
     }
 }
 
@@ -102,13 +102,13 @@ impl ArchivedRawStamp {
 
     /// Validates the timestamp of a purge record: it must be at most [`CLOCK_APART_MAX`] ahead of
     /// the receiver's wall clock. The error names `field`.
-    pub(crate) fn check_horizon(
+    pub(crate) fn check_purge_record(
         &self,
         bounds: &Bounds,
         field: &'static str,
     ) -> Result<Timestamp, Invalid> {
         let stamp = Timestamp::from_raw(self.0.to_native());
-        if stamp <= bounds.horizon { Ok(stamp) } else { Err(Invalid(field)) }
+        if stamp <= bounds.purge_record { Ok(stamp) } else { Err(Invalid(field)) }
     }
 }
 

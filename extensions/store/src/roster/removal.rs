@@ -48,11 +48,11 @@ impl ReplicaSet<'_> {
             return Some(id);
         }
 
-        roster.ids().find(|id| self.is_away_for(*id, self.patience_with(*id), wall))
+        roster.ids().find(|id| self.is_away_for(*id, self.grace_period_of(*id), wall))
     }
 
     /// Returns the time for which the voter `id` stays in the roster while it is absent.
-    fn patience_with(&self, id: NodeId) -> Duration {
+    fn grace_period_of(&self, id: NodeId) -> Duration {
         // A lost voter has a successor in its data centre, or a legacy store has given it up.
         let is_lost = self.state.ledger.get(id).is_lost;
         // Such a leaver would have removed itself, had it been able to.
@@ -88,8 +88,8 @@ impl ReplicaSet<'_> {
 
         // A leaver among three voters gets time to restart, because two voters tolerate no failure.
         let roster = self.roster();
-        let patience = if roster.size() > KEEPS_LEAVERS { Duration::ZERO } else { RESTART_MAX };
-        roster.ids().find(|id| self.has_left(*id) && self.is_away_for(*id, patience, wall))
+        let grace_period = if roster.size() > KEEPS_LEAVERS { Duration::ZERO } else { RESTART_MAX };
+        roster.ids().find(|id| self.has_left(*id) && self.is_away_for(*id, grace_period, wall))
     }
 
     /// Returns whether the other live voters would be no majority after the local replica has

@@ -306,14 +306,18 @@ impl SavedState {
         self.is_voting() && self.roster().id() == roster
     }
 
-    /// Confirms a purge by raising the watermark to `horizon`, the greatest stamp of its
+    /// Confirms a purge by raising the watermark to `purge_stamp`, the greatest stamp of its
     /// tombstones. Returns `false` and changes nothing unless the replica votes, and holds the same
     /// roster and participants as the coordinator `sender`. With another list, the coordinator may
     /// have overlooked a participant for which the purge must wait.
-    pub(crate) fn handle_confirm(&mut self, sender: &ReplicaSummary, horizon: Timestamp) -> bool {
+    pub(crate) fn handle_confirm(
+        &mut self,
+        sender: &ReplicaSummary,
+        purge_stamp: Timestamp,
+    ) -> bool {
         let is_confirmed = self.is_voting() && self.agrees(sender);
         if is_confirmed {
-            self.raise_watermark(horizon);
+            self.raise_watermark(purge_stamp);
         }
         is_confirmed
     }

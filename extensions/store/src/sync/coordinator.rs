@@ -195,15 +195,16 @@ impl PurgeCoordinator {
         mut seqnos: Seqnos,
     ) -> Option<()> {
         // Each voter that confirms raises its watermark to this stamp.
-        let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
+        let purge_stamp =
+            tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let replica = &self.replica;
         let summary = state.summary(Phase::Ready, replica.standing.stance());
         let me = replica.me;
 
         // This replica confirms like every other voter. It first compares itself with the live
         // voters if need be (see `horizons`), and takes its sequence number last.
-        let is_confirmed = horizons::reach(&self.shared, horizon).await.ok()?
-            && replica.confirm(&summary, horizon).await.ok()?;
+        let is_confirmed = horizons::reach(&self.shared, purge_stamp).await.ok()?
+            && replica.confirm(&summary, purge_stamp).await.ok()?;
         if !is_confirmed {
             return None;
         }
@@ -230,7 +231,8 @@ impl PurgeCoordinator {
         // A voter's *generation* counts its confirmations. Saving it before the purge exposes a
         // storage that is later restored from an earlier snapshot (PROTOCOL.md §6.5.9).
         replica.amend(|state| state.handle_confirmations(&confirmations)).await.ok()?;
-        self.forget(keyspace, tombstones, &seqnos, &confirmations, others().collect()).await
+        self.remove_tombstones(keyspace, tombstones, &seqnos, &confirmations, others().collect())
+            .await
     }
 
     /// Asks the voter `id` to confirm the tombstones, retrying once if the request was stale.
@@ -264,7 +266,7 @@ impl PurgeCoordinator {
     /// Runs the second phase: tells the voters `others` to remove the `tombstones`, and then
     /// removes them locally. Returns `None` if any voter has failed to. That is harmless: an
     /// exchange later brings that voter's tombstones back here, and they are purged again.
-    async fn forget(
+    async fn remove_tombstones(
         &self,
         keyspace: &str,
         tombstones: &[(Key, Version)],

@@ -325,14 +325,14 @@ impl<'a> Exchange<'a> {
         // peer. It drops only up to the peer's *horizon* for it, the stamp up to which the peer has
         // had its documents.
         let is_old_copy = !state.ledger.has_latest_generation() && state.is_accused_by(theirs);
-        let horizon = if is_old_copy { missed.horizon } else { theirs.watermark };
+        let stamp_max = if is_old_copy { missed.horizon } else { theirs.watermark };
 
         replica.raise_watermark(theirs.watermark).await?;
         // There are no zombies if nothing was purged, or if every purge has waited for this
         // replica.
-        if horizon > Timestamp::default() && !replica.standing.state().is_intact() {
+        if stamp_max > Timestamp::default() && !replica.standing.state().is_intact() {
             // This walk drops the surplus. The caller's walk then uses the original parameters.
-            let surplus = replace(&mut self.params.surplus, Surplus::Dropped(horizon));
+            let surplus = replace(&mut self.params.surplus, Surplus::Dropped(stamp_max));
             let walked = self.keyspaces(roots).await;
             // An old copy drops only documents that the peer has had, so it loses no write.
             if !is_old_copy {

@@ -295,10 +295,10 @@ const ANSWERS_MAX: usize = 200;
 const ANSWERS_SINCE_MAX: usize = 20;
 /// The divisor of the timeout that gives the delay for backup requests, until enough response times
 /// are recorded.
-const PATIENCE_FIRST: u32 = 50;
+const HEDGE_DELAY_DIVISOR: u32 = 50;
 /// The shortest delay before a backup request. With less, scheduler jitter would cause needless
 /// requests.
-const PATIENCE_LEAST: Duration = Duration::from_millis(5);
+const HEDGE_DELAY_MIN: Duration = Duration::from_millis(5);
 
 impl HedgeDelay {
     /// Records one response time, and periodically recomputes the 99th percentile.
@@ -322,8 +322,8 @@ impl HedgeDelay {
     /// percentile of recent response times, or a fiftieth of `timeout` until enough are recorded.
     /// The result is kept between 5 ms and half of `timeout`.
     pub(crate) fn wait(&self, timeout: Duration) -> Duration {
-        let wait = lock(&self.latest).wait.unwrap_or(timeout / PATIENCE_FIRST);
-        wait.max(PATIENCE_LEAST).min(timeout / 2)
+        let wait = lock(&self.latest).wait.unwrap_or(timeout / HEDGE_DELAY_DIVISOR);
+        wait.max(HEDGE_DELAY_MIN).min(timeout / 2)
     }
 }
 

@@ -61,29 +61,31 @@ impl Horizons {
     }
 }
 
-/// Requests the exchanges that a purge of stamps up to `horizon` still needs, and returns whether
-/// they have ended. It waits only half of `timeout`, so that the coordinator's call gets an answer.
-pub(super) async fn reach(shared: &Shared, horizon: Timestamp) -> Result<bool, Failure> {
+/// Requests the exchanges that a purge of stamps up to `purge_stamp` still needs, and returns
+/// whether they have ended. It waits only half of `timeout`, so that the coordinator's call gets an
+/// answer.
+pub(super) async fn reach(shared: &Shared, purge_stamp: Timestamp) -> Result<bool, Failure> {
     let replica = &shared.replica;
-    for voter in replica.standing.replicas(|replicas| uncompared(shared, replicas, horizon))? {
+    for voter in replica.standing.replicas(|replicas| uncompared(shared, replicas, purge_stamp))? {
         shared.spread.request_exchange(voter);
     }
 
     let until = replica.node()?.now().mono + shared.config.timeout / 2;
-    let reached = shared
-        .wait_for(until, |replicas| uncompared(shared, replicas, horizon).is_empty().then_some(()));
+    let reached = shared.wait_for(until, |replicas| {
+        uncompared(shared, replicas, purge_stamp).is_empty().then_some(())
+    });
     Ok(reached.await?.is_some())
 }
 
-/// Returns the live voters with which no complete exchange has begun since `horizon`. A sick voter
-/// is left out if it has answered since, and that exchange has failed too, but not by a timeout.
-/// Only a purge may be able to end such failures, so it must not wait for them.
-fn uncompared(shared: &Shared, replicas: &ReplicaSet<'_>, horizon: Timestamp) -> Vec<NodeId> {
+/// Returns the live voters with which no complete exchange has begun since `purge_stamp`. A sick
+/// voter is left out if it has answered since, and that exchange has failed too, but not by a
+/// timeout. Only a purge may be able to end such failures, so it must not wait for them.
+fn uncompared(shared: &Shared, replicas: &ReplicaSet<'_>, purge_stamp: Timestamp) -> Vec<NodeId> {
     let mut uncompared = Vec::new();
     for voter in replicas.voting_peers().filter_map(|peer| replicas.roster().replica_id(peer.id)) {
         let compared_at = shared.replica.standing.compared_at().get(&voter).copied();
         let refused_at = lock(&shared.setbacks).refused_at(voter.id);
-        if compared_at.max(refused_at).unwrap_or_default() < horizon {
+        if compared_at.max(refused_at).unwrap_or_default() < purge_stamp {
             uncompared.push(voter.id);
         }
     }

@@ -107,7 +107,7 @@ impl Plan {
             }
         }
 
-        Waits { backup: shared.write_patience.wait(timeout), remote, lagging }
+        Waits { backup: shared.write_hedge_delay.wait(timeout), remote, lagging }
     }
 
     /// Records which remote replica has confirmed a write of `len` bytes, or that none has done so

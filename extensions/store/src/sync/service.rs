@@ -367,7 +367,8 @@ impl Handler<Confirm> for StoreService {
         let tombstones = self.replica.checked(wire::entries(&asked.tombstones, &bounds))?;
         let sender = self.sender(cx, &asked.freshness)?;
 
-        let horizon = tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
+        let purge_stamp =
+            tombstones.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
         let documents =
             tombstones.into_iter().map(|(key, version)| (key, Document { version, value: None }));
         let taken = self.replica.store_from_peer(sender, keyspace, documents.collect()).await?;
@@ -376,8 +377,8 @@ impl Handler<Confirm> for StoreService {
         // the coordinator's clock may be ahead, and a watermark in the future would push the stamps
         // of local writes there.
         let is_held = matches!(taken, ReplicateReply::Kept { .. })
-            && horizon <= self.replica.purged_before()?
-            && self.confirm(sender, horizon).await?;
+            && purge_stamp <= self.replica.purged_before()?
+            && self.confirm(sender, purge_stamp).await?;
         let stale = if let ReplicateReply::Stale { token } = taken { Some(token) } else { None };
 
         // Take the sequence number last, so that messages with later sequence numbers reflect these
@@ -388,19 +389,19 @@ impl Handler<Confirm> for StoreService {
 }
 
 impl StoreService {
-    /// Confirms a purge by raising the GC watermark to `horizon`, the greatest stamp of its
+    /// Confirms a purge by raising the GC watermark to `purge_stamp`, the greatest stamp of its
     /// tombstones, and returns whether it did (PROTOCOL.md §6.5.3).
-    async fn confirm(&self, coordinator: Sender, horizon: Timestamp) -> Result<bool, Failure> {
+    async fn confirm(&self, coordinator: Sender, purge_stamp: Timestamp) -> Result<bool, Failure> {
         // A coordinator that does not vote in the local roster may overlook a participant.
         if !coordinator.summary.counts_in(self.replica.standing.state().roster(), coordinator.id) {
             return Ok(false);
         }
         // Without recent exchanges, a voter that is later restored from a snapshot could keep the
         // purged keys.
-        if !horizons::reach(&self.shared, horizon).await? {
+        if !horizons::reach(&self.shared, purge_stamp).await? {
             return Ok(false);
         }
-        self.replica.confirm(&coordinator.summary, horizon).await
+        self.replica.confirm(&coordinator.summary, purge_stamp).await
     }
 }
 

@@ -49,9 +49,9 @@ pub(crate) struct Shared {
     pub(crate) config: StoreConfig,
     pub(crate) selection: ReplicaPicker,
     /// The response times of reads, which set the delay before a backup request.
-    pub(crate) read_patience: HedgeDelay,
+    pub(crate) read_hedge_delay: HedgeDelay,
     /// Writes have their own response times, because they may ask farther replicas than reads.
-    pub(crate) write_patience: HedgeDelay,
+    pub(crate) write_hedge_delay: HedgeDelay,
     pub(crate) readiness: Readiness,
     /// The resume point of each peer's interrupted exchange.
     pub(crate) walks: Mutex<BTreeMap<NodeId, Walk>>,
@@ -88,8 +88,8 @@ impl Shared {
             spread,
             config,
             selection: ReplicaPicker::default(),
-            read_patience: HedgeDelay::default(),
-            write_patience: HedgeDelay::default(),
+            read_hedge_delay: HedgeDelay::default(),
+            write_hedge_delay: HedgeDelay::default(),
             walks: Mutex::default(),
             setbacks: Mutex::default(),
             cuts: Mutex::default(),

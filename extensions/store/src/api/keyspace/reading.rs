@@ -174,7 +174,7 @@ impl Keyspace {
         let repair_failure = OnceLock::new();
         let reading =
             Reading { keyspace: self, node, plan, until, asked: &asked, is_remote, repair_failure };
-        let backup = self.shared.read_patience.wait(config.timeout);
+        let backup = self.shared.read_hedge_delay.wait(config.timeout);
         let waits = Waits { backup, remote: Vec::new(), lagging: Vec::new() };
         let ask = |peer| reading.ask(peer);
         let gathering = plan.gather(&self.shared, node, &waits, until, ask);
@@ -290,7 +290,7 @@ impl Reading<'_> {
             at = at.saturating_add(answered);
         }
 
-        shared.read_patience.note(node.now().mono.since(begun));
+        shared.read_hedge_delay.note(node.now().mono.since(begun));
         Ok(answer)
     }
 

@@ -412,7 +412,7 @@ impl PendingWrite<'_> {
 
             match *reply.body {
                 ArchivedReplicateReply::Kept { newer } => {
-                    shared.write_patience.note(node.now().mono.since(begun));
+                    shared.write_hedge_delay.note(node.now().mono.since(begun));
                     let superseded = newer.to_native() as usize;
                     return Ok(superseded.min(self.documents.len()));
                 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 use chinwag::{Code, Node, NodeId, Status};
 use chinwag_sim::{World, check, millis};
 
-use super::{ANSWERS_SINCE_MAX, Gathered, HedgeDelay, PATIENCE_LEAST, Quota, Waits, gather};
+use super::{ANSWERS_SINCE_MAX, Gathered, HEDGE_DELAY_MIN, HedgeDelay, Quota, Waits, gather};
 use crate::model::lock;
 
-const PATIENCE: Duration = Duration::from_millis(10);
+const HEDGE_DELAY: Duration = Duration::from_millis(10);
 
 /// A replica's response to a request, with its delay in milliseconds.
 #[derive(Clone, Copy)]
@@ -36,7 +36,7 @@ impl Asked {
 async fn ask(world: &World, node: &Node, needs: &[usize], does: &[(usize, Does)]) -> Asked {
     let order = does.iter().zip(1..).map(|((group, _), id)| (NodeId::new(id), *group)).collect();
     let plan = Quota { needs: needs.to_vec(), order, backs_up_everywhere: false };
-    let waits = Waits { backup: PATIENCE, remote: Vec::new(), lagging: Vec::new() };
+    let waits = Waits { backup: HEDGE_DELAY, remote: Vec::new(), lagging: Vec::new() };
     let asked = Mutex::new(Vec::new());
     let begun = world.now();
     let since = || u64::try_from((world.now() - begun).as_millis()).expect("short");
@@ -122,16 +122,16 @@ fn stand_ins_are_of_the_same_group() {
 
 #[test]
 fn patience_is_what_99_of_100_answers_take() {
-    let patience = HedgeDelay::default();
+    let delay = HedgeDelay::default();
     let timeout = Duration::from_secs(5);
-    assert_eq!(patience.wait(timeout), timeout / 50, "nothing is known");
+    assert_eq!(delay.wait(timeout), timeout / 50, "nothing is known");
     for _ in 0..ANSWERS_SINCE_MAX {
-        patience.note(Duration::from_micros(300));
+        delay.note(Duration::from_micros(300));
     }
-    assert_eq!(patience.wait(timeout), PATIENCE_LEAST);
+    assert_eq!(delay.wait(timeout), HEDGE_DELAY_MIN);
     for time in (1..=200).map(Duration::from_millis) {
-        patience.note(time);
+        delay.note(time);
     }
-    assert_eq!(patience.wait(timeout), Duration::from_millis(198));
-    assert_eq!(patience.wait(Duration::from_millis(100)), Duration::from_millis(50));
+    assert_eq!(delay.wait(timeout), Duration::from_millis(198));
+    assert_eq!(delay.wait(Duration::from_millis(100)), Duration::from_millis(50));
 }
