@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::mem;
+use std::mem::DropGuard;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -33,22 +34,20 @@ pub(super) struct Loaded {
 #[derive(Default)]
 pub(super) struct Cells(Mutex<BTreeMap<(u32, u64), Arc<Cell>>>);
 
-/// A guard that removes its cell from [`Cells`] on drop, and fails the cell's commits.
-pub(super) struct Filed<'a> {
-    cells: &'a Cells,
-    pub(super) cell: Arc<Cell>,
-}
-
 impl Cells {
-    /// Adds a cell without a state for `lease`.
-    pub(super) fn add(&self, lease: LeaseInfo) -> Filed<'_> {
+    /// Adds a cell without a state for `lease`. Dropping the result removes the cell, and fails its
+    /// commits.
+    pub(super) fn add(&self, lease: LeaseInfo) -> DropGuard<Arc<Cell>, impl FnOnce(Arc<Cell>)> {
         let inner = Mutex::new(Inner { content: Content::Absent, changes: Changes::default() });
         let saver_waker = Notify::new();
         let keeper_waker = Notify::new();
         let cell = Arc::new(Cell { lease, inner, saver_waker, keeper_waker });
 
         lock(&self.0).insert(cell.key(), cell.clone());
-        Filed { cells: self, cell }
+        DropGuard::new(cell, |cell| {
+            lock(&self.0).remove(&cell.key());
+            cell.fail_commits();
+        })
     }
 
     pub(super) fn get(&self, held: Held) -> Option<Arc<Cell>> {
@@ -58,13 +57,6 @@ impl Cells {
     /// Returns all cells, in the order of their slots.
     pub(super) fn all(&self) -> Vec<Arc<Cell>> {
         lock(&self.0).values().cloned().collect()
-    }
-}
-
-impl Drop for Filed<'_> {
-    fn drop(&mut self) {
-        lock(&self.cells.0).remove(&self.cell.key());
-        self.cell.fail_commits();
     }
 }
 

@@ -48,8 +48,8 @@ impl Keeper {
     /// Serves the slot of `lease` until that is ending, and then passes the slot's state on.
     async fn hold(self: Arc<Self>, mut lease: Lease, guard: Option<Arc<WorkGuard>>) {
         let set = self.slots.set();
-        let filed = self.cells.add(LeaseInfo::new(set.clone(), lease.lease_id()));
-        let cell = &filed.cell;
+        let registered = self.cells.add(LeaseInfo::new(set.clone(), lease.lease_id()));
+        let cell = &*registered;
         let checkpointing = self.loader.checkpointing.clone();
         let saving =
             checkpointing.map(|it| Saver::spawn(cell.clone(), it, self.health.clone(), guard));

@@ -1,6 +1,7 @@
 //! Waiting until a condition holds for every member that runs the extension.
 
 use std::collections::BTreeSet;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use futures_util::future::join_all;
 
 use super::feeds::announces;
 use super::protocol::{Protocol, Run, TaskWaker};
-use super::waiters::{ANY_VERSION, WaiterId};
+use super::waiters::ANY_VERSION;
 use super::wire::Probe;
 use super::{Mesh, State};
 use crate::error::SyncError;
@@ -154,11 +155,15 @@ impl<P: Protocol> Mesh<P> {
             })?;
 
             let Some(id) = id else { return Some(missing) };
-            let waiter = Waiter { mesh: self, id, waker };
+            let _entry =
+                DropGuard::new(id, |id| _ = self.with(|state, _| state.waiters.remove(id)));
             if self.runtime.now().mono >= deadline {
                 return Some(missing);
             }
-            _ = self.runtime.timeout_at(deadline, or(progress, waiter.acked())).await;
+
+            // The acknowledgement removes the entry.
+            let acked = self.until(&waker, |state, _| (!state.waiters.has(id)).then_some(()));
+            _ = self.runtime.timeout_at(deadline, or(progress, acked)).await;
         }
     }
 
@@ -189,29 +194,6 @@ impl<P: Protocol> Mesh<P> {
             if answer.is_ok() { Some(run) } else { None }
         });
         join_all(answers).await.into_iter().flatten().collect()
-    }
-}
-
-/// A call's entry among those that wait for an acknowledgement. Dropping it removes the entry.
-struct Waiter<'a, P: Protocol> {
-    mesh: &'a Mesh<P>,
-    id: WaiterId,
-    waker: TaskWaker,
-}
-
-impl<P: Protocol> Waiter<'_, P> {
-    /// Waits until the acknowledgement has removed the entry.
-    async fn acked(&self) {
-        let is_removed = |state: &mut State<P>, _: &mut _| {
-            if state.waiters.has(self.id) { None } else { Some(()) }
-        };
-        self.mesh.until(&self.waker, is_removed).await;
-    }
-}
-
-impl<P: Protocol> Drop for Waiter<'_, P> {
-    fn drop(&mut self) {
-        self.mesh.with(|state, _| state.waiters.remove(self.id));
     }
 }
 

@@ -25,6 +25,7 @@
 //! Forgetting is for an absent replica, so it has no hand-over: the writes that only that replica
 //! holds are given up.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -234,23 +235,17 @@ fn is_roster_known(replicas: &ReplicaSet<'_>) -> bool {
     live == 0 || 2 * knowing > live
 }
 
-/// A guard for a retirement. Dropping it makes the replica want to be a voter again, unless the
-/// store is closed or the node is leaving.
-pub(crate) struct Retiring<'a>(&'a Shared);
-
-impl Drop for Retiring<'_> {
-    fn drop(&mut self) {
-        if self.0.replica.node().is_ok_and(|node| !node.is_leaving()) {
-            self.0.set_sealed(false);
-            self.0.set_intent(Intent::Stay);
-        }
-    }
-}
-
 /// Sends the local documents to the voters and removes this replica from the roster, with no time
-/// limit. The replica rejoins when the returned guard is dropped, unless it is closed by then.
-pub(crate) async fn retire(shared: &Shared) -> Result<Retiring<'_>, RetireError> {
-    let retiring = Retiring(shared);
+/// limit. The replica rejoins when the returned guard is dropped, unless it is closed or its node
+/// is leaving by then.
+pub(crate) async fn retire(shared: &Shared) -> Result<impl Drop, RetireError> {
+    let retiring = DropGuard::new((), |()| {
+        if shared.replica.node().is_ok_and(|node| !node.is_leaving()) {
+            shared.set_sealed(false);
+            shared.set_intent(Intent::Stay);
+        }
+    });
+
     shared.set_intent(Intent::HandOver);
     let asked = shared.readiness.evidence().tick();
     until_done(shared, || hand_over(shared, asked, 1)).await?;

@@ -4,6 +4,7 @@
 //! earlier group, because that would add a round trip.
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -69,9 +70,9 @@ impl Keyspace {
     ) -> Result<Written, WriteError> {
         let is_small = put.1.as_ref().is_none_or(|value| value.len() <= GROUPED_LEN_MAX);
         let may_group = level != Consistency::None && is_small;
-        let caller = if may_group { Some(GroupCaller::enter(&self.groups.puts)) } else { None };
+        let callers = if may_group { Some(count_caller(&self.groups.puts)) } else { None };
 
-        if caller.as_ref().is_some_and(|caller| !caller.is_alone) {
+        if callers.as_deref().is_some_and(|count| *count > 1) {
             let waiting = Arc::new(());
             let put = (put.clone(), Arc::downgrade(&waiting));
             let outcome =
@@ -93,8 +94,8 @@ impl Keyspace {
         level: Consistency,
     ) -> Result<Option<Document>, ReadError> {
         let waits = level != Consistency::None || self.shared.replica.disk.has_waited();
-        let caller = if waits { Some(GroupCaller::enter(&self.groups.gets)) } else { None };
-        if caller.as_ref().is_some_and(|caller| !caller.is_alone) {
+        let callers = if waits { Some(count_caller(&self.groups.gets)) } else { None };
+        if callers.as_deref().is_some_and(|count| *count > 1) {
             return self.read_in_group(key, level).await;
         }
 
@@ -257,24 +258,12 @@ impl<O, R> OpQueue<O, R> {
     }
 }
 
-/// A guard that counts one caller in its queue.
-struct GroupCaller<'a, O, R> {
-    queue: &'a Mutex<OpQueue<O, R>>,
-    is_alone: bool,
-}
-
-impl<'a, O, R> GroupCaller<'a, O, R> {
-    fn enter(queue: &'a Mutex<OpQueue<O, R>>) -> Self {
-        let callers = &mut lock(queue).callers;
-        *callers += 1;
-        Self { queue, is_alone: *callers == 1 }
-    }
-}
-
-impl<O, R> Drop for GroupCaller<'_, O, R> {
-    fn drop(&mut self) {
-        lock(self.queue).callers -= 1;
-    }
+/// Counts one caller in `queue`, until the result is dropped. The result has the number of callers
+/// at that time, with this one.
+fn count_caller<O, R>(queue: &Mutex<OpQueue<O, R>>) -> DropGuard<usize, impl FnOnce(usize)> {
+    let callers = &mut lock(queue).callers;
+    *callers += 1;
+    DropGuard::new(*callers, |_| lock(queue).callers -= 1)
 }
 
 /// The task of one group. If it is dropped because the node has ended, the group's callers fail.

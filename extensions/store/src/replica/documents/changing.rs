@@ -8,6 +8,7 @@
 //! reads of such a key skip the cache. Keys share a fixed number of atomic counters, so no lock is
 //! needed. A collision only sends a read to the storage.
 
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::model::key::Key;
@@ -18,21 +19,23 @@ const COUNTERS: u16 = 4_096;
 /// The numbers of running writes, by the hashes of their keys.
 pub(super) struct Changing(Vec<AtomicU32>);
 
-/// A guard that counts the keys of one write.
-pub(super) struct ChangeGuard<'a>(Vec<&'a AtomicU32>);
-
 impl Changing {
     pub(super) fn new() -> Self {
         Self((0..COUNTERS).map(|_| AtomicU32::new(0)).collect())
     }
 
     /// Counts the keys of `entries` as changing, until the result is dropped.
-    pub(super) fn begin<T>(&self, entries: &[(Key, T)]) -> ChangeGuard<'_> {
+    pub(super) fn begin<T>(&self, entries: &[(Key, T)]) -> impl Drop + use<'_, T> {
         let counters = Vec::from_iter(entries.iter().map(|(key, _)| self.counter(key)));
         for counter in &counters {
             counter.fetch_add(1, Ordering::SeqCst);
         }
-        ChangeGuard(counters)
+
+        DropGuard::new(counters, |counters| {
+            for counter in counters {
+                counter.fetch_sub(1, Ordering::SeqCst);
+            }
+        })
     }
 
     /// Returns whether a write of `key` is running, or of another key with the same counter.
@@ -43,13 +46,5 @@ impl Changing {
     fn counter(&self, key: &Key) -> &AtomicU32 {
         let position = hash_of(key) % u64::from(COUNTERS);
         &self.0[usize::try_from(position).expect("it is small")]
-    }
-}
-
-impl Drop for ChangeGuard<'_> {
-    fn drop(&mut self) {
-        for counter in &self.0 {
-            counter.fetch_sub(1, Ordering::SeqCst);
-        }
     }
 }

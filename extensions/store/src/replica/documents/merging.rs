@@ -9,6 +9,7 @@
 //! asks the storage about the keys that such a merge creates or deletes.
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::ops::RangeBounds;
 use std::sync::Mutex;
 
@@ -32,15 +33,9 @@ pub(super) struct MergedKey {
     pub(super) is_tombstone: bool,
 }
 
-/// A guard that keeps one merge listed.
-pub(super) struct MergeGuard<'a> {
-    merging: &'a Merging,
-    number: u64,
-}
-
 impl Merging {
     /// Lists the keys of `documents`, until the result is dropped.
-    pub(super) fn begin(&self, keyspace: &str, documents: &[(Key, Document)]) -> MergeGuard<'_> {
+    pub(super) fn begin(&self, keyspace: &str, documents: &[(Key, Document)]) -> impl Drop {
         let keys = documents.iter().map(|(key, document)| MergedKey {
             key: key.clone(),
             is_tombstone: document.is_tombstone(),
@@ -50,7 +45,7 @@ impl Merging {
         let mut all = lock(&self.0);
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
         all.insert(number, merge);
-        MergeGuard { merging: self, number }
+        DropGuard::new(number, |number| drop(lock(&self.0).remove(&number)))
     }
 
     /// Returns the listed keys of `keyspace` in `range`, in any order.
@@ -59,11 +54,5 @@ impl Merging {
         let merges = all.values().filter(|merge| merge.keyspace == keyspace);
         let keys = merges.flat_map(|merge| &merge.keys);
         keys.filter(|merged| range.contains(&merged.key)).cloned().collect()
-    }
-}
-
-impl Drop for MergeGuard<'_> {
-    fn drop(&mut self) {
-        lock(&self.merging.0).remove(&self.number);
     }
 }
