@@ -109,7 +109,7 @@ pub(crate) fn inspect(
 }
 
 fn open_database(
-    buffered: &BufferedFile,
+    file: &BufferedFile,
     head: Option<Head>,
     layout: Layout,
 ) -> Result<Database, Error> {
@@ -117,7 +117,7 @@ fn open_database(
     let database = Database::builder()
         .set_cache_size(layout.cache_len)
         .set_check_integrity_on_open(true)
-        .create_with_backend(Backend(buffered.clone()))
+        .create_with_backend(Backend(file.clone()))
         .map_err(|error| explain(error.into(), head))?;
     (layout.check)(&database)?;
     Ok(database)

@@ -200,8 +200,7 @@ impl<S: Service> SlotClient<S> {
 
     /// Waits until the attempt of `M` at `peer` should end, and returns the slot's new holder.
     async fn successor<M: Method>(&self, peer: NodeId) -> NodeId {
-        let policy =
-            if M::IDEMPOTENT { MovePolicy::EndAtOnce } else { MovePolicy::WaitWhileAnswered };
+        let policy = if M::IDEMPOTENT { MovePolicy::End } else { MovePolicy::Wait };
         moves::successor(&self.router, peer, self.slot, policy).await
     }
 

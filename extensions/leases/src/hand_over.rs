@@ -22,7 +22,7 @@ use crate::peers;
 use crate::service::{Candidacy, HandedState, Inheritance, Outcome, Transfer, Voting};
 use crate::set::Set;
 use crate::shared::LOG;
-use crate::warnings::{self, WarningKind};
+use crate::warnings::{self, Warning};
 
 /// After a failed move, a slot stays for this multiple of the time that its state has travelled.
 /// The first `reply_time` of an offer does not count, because an heir that is down takes it too.
@@ -428,7 +428,7 @@ impl PendingHandOver {
 
     /// Returns the size of the state in bytes, or `None` if the slot is passed on without state.
     fn state_len(&self) -> Option<u64> {
-        match &self.transfer.inheritance.handed_state {
+        match &self.transfer.inheritance.handed {
             HandedState::State { bytes, .. } => Some(bytes.len() as u64),
             HandedState::Nothing | HandedState::Pushed => None,
         }
@@ -455,5 +455,5 @@ pub(crate) fn report(set: &Set, lease_id: LeaseId, end: End) -> End {
 }
 
 pub(crate) fn log_loss(set: &Set, slot: u32, error: &HandOverError) {
-    warnings::warn(set, slot, WarningKind::HandOver(mem::discriminant(error)), error);
+    warnings::warn(set, slot, Warning::HandOver(mem::discriminant(error)), error);
 }

@@ -14,7 +14,7 @@ use crate::machine::LeaseId;
 use crate::service::{HandedState, Inheritance};
 use crate::set::Signal;
 use crate::slots::Slots;
-use crate::warnings::{self, WarningKind};
+use crate::warnings::{self, Warning};
 
 /// The exclusive right to act for one slot. It is renewed until it is dropped or handed over.
 ///
@@ -32,7 +32,7 @@ pub struct Lease {
     slots: Slots,
     lease_id: LeaseId,
     predecessor: Option<u64>,
-    handed_state: HandedState,
+    handed: HandedState,
     /// The name of the first type for which `inherit` has failed, because the layouts differ.
     mismatch: Option<&'static str>,
     signal: Arc<Signal>,
@@ -43,18 +43,10 @@ impl Lease {
     pub(crate) fn new(
         slots: Slots,
         lease_id: LeaseId,
-        Inheritance { predecessor, handed_state }: Inheritance,
+        Inheritance { predecessor, handed }: Inheritance,
         signal: Arc<Signal>,
     ) -> Self {
-        Self {
-            slots,
-            lease_id,
-            predecessor,
-            handed_state,
-            mismatch: None,
-            signal,
-            is_handed_over: false,
-        }
+        Self { slots, lease_id, predecessor, handed, mismatch: None, signal, is_handed_over: false }
     }
 
     /// Returns the number of the slot.
@@ -117,9 +109,9 @@ impl Lease {
     /// # Errors
     /// [`InheritError`] if the state is not a valid `B`.
     pub fn inherit<B: Described>(&mut self) -> Result<Option<Received<B>>, InheritError> {
-        let state = self.handed_state.decode::<B>();
+        let state = self.handed.decode::<B>();
         match state {
-            Ok(_) => self.handed_state = HandedState::Nothing,
+            Ok(_) => self.handed = HandedState::Nothing,
             Err(InheritError::Layout(wanted)) => _ = self.mismatch.get_or_insert(wanted),
             Err(InheritError::Malformed(_)) => {}
         }
@@ -155,7 +147,8 @@ impl Lease {
                 self.pass(HandedState::State { fingerprint, bytes }).hand_over_boxed().await
             }
             Err(error) => {
-                drop(self.pass(HandedState::Nothing)); // a release, so that the next holder sees the loss
+                // This is a release, so that the next holder sees the loss.
+                drop(self.pass(HandedState::Nothing));
                 report(self.slots.set(), self.lease_id, Err(error.into()))
             }
         }
@@ -171,7 +164,7 @@ impl Lease {
             format!(": it has another layout than `{wanted}`, so inherit the old type too")
         });
         let message = format!("inherited state was never taken{cause}");
-        warnings::warn(set, self.lease_id.slot, WarningKind::NeverTaken, message);
+        warnings::warn(set, self.lease_id.slot, Warning::NeverTaken, message);
     }
 
     pub(crate) fn lease_id(&self) -> LeaseId {
@@ -180,23 +173,23 @@ impl Lease {
 
     /// Removes and returns the inherited state as it has arrived.
     pub(crate) fn take_handed_state(&mut self) -> HandedState {
-        match mem::replace(&mut self.handed_state, HandedState::Nothing) {
+        match mem::replace(&mut self.handed, HandedState::Nothing) {
             state @ HandedState::State { .. } => state,
             HandedState::Nothing | HandedState::Pushed => HandedState::Nothing,
         }
     }
 
-    /// Stops holding the slot, and returns its hand-over with `handed_state`.
-    pub(crate) fn pass(&mut self, handed_state: HandedState) -> PendingHandOver {
+    /// Stops holding the slot, and returns its hand-over with `handed`.
+    pub(crate) fn pass(&mut self, handed: HandedState) -> PendingHandOver {
         self.is_handed_over = true;
-        let inheritance = Inheritance { predecessor: Some(self.lease_id.token), handed_state };
+        let inheritance = Inheritance { predecessor: Some(self.lease_id.token), handed };
         PendingHandOver::new(self.slots.set().clone(), self.lease_id, inheritance)
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if matches!(self.handed_state, HandedState::State { .. }) {
+        if matches!(self.handed, HandedState::State { .. }) {
             self.warn_of_lost_state();
         }
 
@@ -206,9 +199,8 @@ impl Drop for Lease {
                 _ => None,
             };
             // A program that knows the next holder may have sent the state there itself.
-            let handed_state =
-                if next.is_some() { HandedState::Pushed } else { HandedState::Nothing };
-            self.pass(handed_state).finish(next);
+            let handed = if next.is_some() { HandedState::Pushed } else { HandedState::Nothing };
+            self.pass(handed).finish(next);
         }
     }
 }

@@ -12,7 +12,7 @@ use chinwag::{Code, NodeId, Status};
 use tokio::sync::Notify;
 
 use crate::route::Router;
-use crate::search::{Findings, ReportedHolder, search};
+use crate::search::{Findings, KnownHolder, search};
 use crate::shared::lock;
 
 /// The monitors of one name's slots, by the node whose calls they watch.
@@ -21,7 +21,7 @@ pub(crate) struct Moves(Mutex<BTreeMap<NodeId, Weak<MoveMonitor>>>);
 
 /// The task that repeats the searches for one node. Dropping it ends the task.
 struct MoveMonitor {
-    searches: Arc<SearchState>,
+    shared: Arc<SearchState>,
     task: JoinHandle<()>,
 }
 
@@ -47,10 +47,10 @@ struct MoveWatch {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MovePolicy {
     /// It ends at once, because it can be repeated.
-    EndAtOnce,
+    End,
     /// It waits for a former holder that still answers, because its result would be unknown
     /// otherwise. That node gets the time that a program has to give up an ending lease.
-    WaitWhileAnswered,
+    Wait,
 }
 
 /// Waits until a call to `peer` should end, because another node holds `slot`. Returns that node.
@@ -66,28 +66,26 @@ pub(crate) async fn successor(
     router.runtime().sleep(term.window()).await;
 
     let mut moved_at = None;
-    let decide = |findings: &Findings, reported: Option<ReportedHolder>| {
-        let reported = reported?;
-        if reported.id == peer {
+    let decide = |findings: &Findings, known: Option<KnownHolder>| {
+        let known = known?;
+        if known.id == peer {
             moved_at = None;
             return None;
         }
 
         let waited = findings.began.since(*moved_at.get_or_insert(findings.began));
         let is_due =
-            policy == MovePolicy::EndAtOnce || findings.is_silent() || waited >= term.ending_max();
-        is_due.then_some(reported.id)
+            policy == MovePolicy::End || findings.is_silent() || waited >= term.ending_max();
+        is_due.then_some(known.id)
     };
     MoveWatch::new(router, peer, slot).until(decide).await
 }
 
 /// Waits until the lease of `holder` on `slot` is over. Returns the status of its subscriptions.
-pub(crate) async fn end_of_lease(router: &Router, holder: ReportedHolder, slot: u32) -> Status {
-    let decide = |findings: &Findings, reported: Option<ReportedHolder>| match reported {
-        Some(reported) if reported == holder => None,
-        Some(reported) if reported.id != holder.id => {
-            Some(format!("has moved to node {}", reported.id))
-        }
+pub(crate) async fn end_of_lease(router: &Router, holder: KnownHolder, slot: u32) -> Status {
+    let decide = |findings: &Findings, known: Option<KnownHolder>| match known {
+        Some(known) if known == holder => None,
+        Some(known) if known.id != holder.id => Some(format!("has moved to node {}", known.id)),
         // Silence shows nothing, and no other node has the slot yet.
         None if findings.failure.is_some() => None,
         _ => Some(format!("has lost its lease on node {}", holder.id)),
@@ -111,15 +109,15 @@ impl MoveWatch {
         monitors.retain(|_, monitor| monitor.strong_count() > 0);
 
         if let Some(monitor) = monitors.get(&peer).and_then(Weak::upgrade) {
-            *lock(&monitor.searches.slots).entry(slot).or_default() += 1;
+            *lock(&monitor.shared.slots).entry(slot).or_default() += 1;
             return Self { monitor, slot, since };
         }
 
         let slots = Mutex::new(BTreeMap::from([(slot, 1)]));
-        let searches =
+        let shared =
             Arc::new(SearchState { slots, latest: Mutex::default(), searched: Notify::new() });
-        let task = router.runtime().spawn(repeat_searches(router.clone(), peer, searches.clone()));
-        let monitor = Arc::new(MoveMonitor { searches, task });
+        let task = router.runtime().spawn(repeat_searches(router.clone(), peer, shared.clone()));
+        let monitor = Arc::new(MoveMonitor { shared, task });
         monitors.insert(peer, Arc::downgrade(&monitor));
         Self { monitor, slot, since }
     }
@@ -127,12 +125,12 @@ impl MoveWatch {
     /// Calls `decide` with each search and the slot's holder in it, until it returns a value.
     async fn until<T>(
         self,
-        mut decide: impl FnMut(&Findings, Option<ReportedHolder>) -> Option<T>,
+        mut decide: impl FnMut(&Findings, Option<KnownHolder>) -> Option<T>,
     ) -> T {
-        let searches = &self.monitor.searches;
+        let shared = &self.monitor.shared;
         loop {
-            let searched = searches.searched.notified();
-            if let Some((slots, findings)) = &*lock(&searches.latest)
+            let searched = shared.searched.notified();
+            if let Some((slots, findings)) = &*lock(&shared.latest)
                 && findings.began >= self.since
                 && slots.binary_search(&self.slot).is_ok()
                 && let Some(value) = decide(findings, findings.holders.get(&self.slot).copied())
@@ -144,21 +142,21 @@ impl MoveWatch {
     }
 }
 
-async fn repeat_searches(router: Router, peer: NodeId, searches: Arc<SearchState>) {
+async fn repeat_searches(router: Router, peer: NodeId, shared: Arc<SearchState>) {
     loop {
-        let slots = Vec::from_iter(lock(&searches.slots).keys().copied());
+        let slots = Vec::from_iter(lock(&shared.slots).keys().copied());
         let findings = search(&router, peer, slots.clone(), Instant::FAR_FUTURE).await;
         let next_at = findings.began + router.term().window();
 
-        *lock(&searches.latest) = Some((slots, findings));
-        searches.searched.notify_waiters();
+        *lock(&shared.latest) = Some((slots, findings));
+        shared.searched.notify_waiters();
         router.runtime().sleep_until(next_at).await;
     }
 }
 
 impl Drop for MoveWatch {
     fn drop(&mut self) {
-        let mut slots = lock(&self.monitor.searches.slots);
+        let mut slots = lock(&self.monitor.shared.slots);
         match slots.get_mut(&self.slot) {
             Some(count @ 2..) => *count -= 1,
             _ => _ = slots.remove(&self.slot),

@@ -24,7 +24,7 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// A node that has said that it holds a slot.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ReportedHolder {
+pub(crate) struct KnownHolder {
     pub(crate) id: NodeId,
     /// The token of its lease. A node of release 0.2.0 does not tell it.
     pub(crate) token: Option<u64>,
@@ -37,7 +37,7 @@ pub(crate) struct Findings {
     /// The failure of the question to the first node, if that has not answered.
     pub(crate) failure: Option<Status>,
     /// The holders that were found, by slot.
-    pub(crate) holders: BTreeMap<u32, ReportedHolder>,
+    pub(crate) holders: BTreeMap<u32, KnownHolder>,
 }
 
 impl Findings {
@@ -85,7 +85,7 @@ pub(crate) async fn search(
             for slot in slots {
                 match claims.next().unwrap_or(Claim::Lacks(None)) {
                     Claim::Holds(token) => {
-                        _ = findings.holders.insert(slot, ReportedHolder { id, token })
+                        _ = findings.holders.insert(slot, KnownHolder { id, token })
                     }
                     Claim::Lacks(hint) => unclaimed.push((slot, hint)),
                 }

@@ -42,12 +42,12 @@ pub(crate) struct Inheritance {
     /// The value of `Lease::predecessor`.
     pub(crate) predecessor: Option<u64>,
     #[layout(rename = "cargo")]
-    pub(crate) handed_state: HandedState,
+    pub(crate) handed: HandedState,
 }
 
 impl Inheritance {
     /// The inheritance of a lease on a vacant slot.
-    pub(crate) const NONE: Self = Self { predecessor: None, handed_state: HandedState::Nothing };
+    pub(crate) const NONE: Self = Self { predecessor: None, handed: HandedState::Nothing };
 }
 
 /// The state, if any, that is handed over with a slot.

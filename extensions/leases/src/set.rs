@@ -20,7 +20,7 @@ use crate::needs::Needs;
 use crate::peers::Peers;
 use crate::service::{Candidacy, Inheritance, Outcome};
 use crate::shared::{Shared, lock};
-use crate::warnings::WarningKind;
+use crate::warnings::Warning;
 
 pub(crate) struct Set {
     pub(crate) shared: Arc<Shared>,
@@ -80,7 +80,7 @@ pub(crate) struct State {
     #[cfg(feature = "store")]
     pub(crate) has_saved_locally: bool,
     /// The troubles that were recently logged as warnings, each with its time.
-    pub(crate) warnings: Vec<(WarningKind, Instant)>,
+    pub(crate) warnings: Vec<(Warning, Instant)>,
 }
 
 /// A one-time notification that tells the application that its lease is ending.

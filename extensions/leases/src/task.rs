@@ -282,7 +282,7 @@ impl Task {
         }
 
         let Some(inheritance) = state.untaken.get(&lease_id) else { return };
-        let stays_queued = match inheritance.handed_state {
+        let stays_queued = match inheritance.handed {
             HandedState::Nothing => false,
             // The state is with the application, which must get the lease for it.
             HandedState::Pushed => !state.is_idle(),

@@ -11,7 +11,7 @@ use crate::shared::LOG;
 
 /// A kind of warning. Each kind has its own limit, so that one does not hide another.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WarningKind {
+pub(crate) enum Warning {
     HandOver(Discriminant<HandOverError>),
     NeverTaken,
     NotEncoded,
@@ -45,7 +45,7 @@ impl fmt::Display for Step {
 
 /// Logs `message` about `slot`. A trouble often hits all slots of a node at once, so only the first
 /// of each kind in a term is a warning.
-pub(crate) fn warn(set: &Set, slot: u32, kind: WarningKind, message: impl fmt::Display) {
+pub(crate) fn warn(set: &Set, slot: u32, kind: Warning, message: impl fmt::Display) {
     let local = set.shared.runtime.id();
     let name = &set.name;
 

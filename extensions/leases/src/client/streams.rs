@@ -16,7 +16,7 @@ use super::SlotClient;
 use crate::error::NotHolder;
 use crate::moves::{self, MovePolicy};
 use crate::retries::{Retries, has_missed_holder};
-use crate::search::{ReportedHolder, search};
+use crate::search::{KnownHolder, search};
 use crate::shared::ended;
 
 /// A streaming call that no handler has accepted yet.
@@ -66,7 +66,7 @@ impl<S: StreamHandler<M>, M: Streaming> Opening<S, M> {
         })
     }
 
-    async fn find_holder(&mut self) -> Option<ReportedHolder> {
+    async fn find_holder(&mut self) -> Option<KnownHolder> {
         let SlotClient { router, slot, .. } = &self.client;
         let first = router.target(*slot, None)?.peer;
         let findings = search(router, first, vec![*slot], self.retries.deadline).await;
@@ -93,16 +93,14 @@ impl<S: StreamHandler<M>, M: Streaming> Opening<S, M> {
     }
 
     /// Makes `call` end when its slot leaves `holder`, and go elsewhere if `holder` refuses it.
-    fn follow(mut self, call: StreamCall<M>, holder: ReportedHolder) -> StreamCall<M> {
+    fn follow(mut self, call: StreamCall<M>, holder: KnownHolder) -> StreamCall<M> {
         let router = self.client.router.clone();
         let slot = self.client.slot;
         let call = call.end_when(Box::pin(async move {
             if M::IS_SUBSCRIPTION {
                 return moves::end_of_lease(&router, holder, slot).await;
             }
-            moves::moved(
-                moves::successor(&router, holder.id, slot, MovePolicy::WaitWhileAnswered).await,
-            )
+            moves::moved(moves::successor(&router, holder.id, slot, MovePolicy::Wait).await)
         }));
 
         // An upload cannot move, because the chunks that it has sent would be lost.

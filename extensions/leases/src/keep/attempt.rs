@@ -10,7 +10,7 @@ use futures_lite::future::or;
 
 use super::checkpoints::LeaseInfo;
 use crate::error::BoxError;
-use crate::warnings::{Step, WarningKind};
+use crate::warnings::{Step, Warning};
 
 /// The interval at which an unfinished step is logged. By default, calls give up after as long.
 const SLOW: Duration = Duration::from_secs(10);
@@ -26,13 +26,13 @@ pub(super) async fn once<T>(
         loop {
             lease.runtime().sleep(SLOW).await;
             time += SLOW;
-            lease.warn(WarningKind::Slow(step), format_args!("{step} takes over {time:?}"));
+            lease.warn(Warning::Slow(step), format_args!("{step} takes over {time:?}"));
         }
     };
 
     let result = or(catching(work), warn_if_slow).await;
     if let Err(error) = &result {
-        lease.warn(WarningKind::Failed(step), format_args!("{step} has failed: {error}"));
+        lease.warn(Warning::Failed(step), format_args!("{step} has failed: {error}"));
     }
     result
 }

@@ -12,7 +12,7 @@ use super::traffic::Traffic;
 use crate::error::BoxError;
 use crate::machine::{LeaseId, Term};
 use crate::set::Set;
-use crate::warnings::{self, WarningKind};
+use crate::warnings::{self, Warning};
 
 /// A place for the [checkpoints](crate::Slots::keep_with_checkpoints) of slots. With the feature
 /// `store`, the `Store` of `chinwag-store` is one.
@@ -134,7 +134,7 @@ impl LeaseInfo {
         self.set.shared.term
     }
 
-    pub(super) fn warn(&self, kind: WarningKind, message: impl fmt::Display) {
+    pub(super) fn warn(&self, kind: Warning, message: impl fmt::Display) {
         warnings::warn(&self.set, self.lease_id.slot, kind, message);
     }
 }
@@ -170,21 +170,21 @@ pub(super) struct Checkpointing {
     pub(super) traffic: Traffic,
 }
 
-type CallKind<'a, T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send + 'a>>;
+type CallFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send + 'a>>;
 
 /// [`Checkpoints`] as a trait object.
 pub(super) trait AnyCheckpoints: Any + Send + Sync {
-    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> CallKind<'a, ()>;
+    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> CallFuture<'a, ()>;
 
-    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> CallKind<'a, Option<Bytes>>;
+    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> CallFuture<'a, Option<Bytes>>;
 }
 
 impl<C: Checkpoints> AnyCheckpoints for C {
-    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> CallKind<'a, ()> {
+    fn save<'a>(&'a self, lease: &'a LeaseInfo, number: u64, state: Bytes) -> CallFuture<'a, ()> {
         Box::pin(Checkpoints::save(self, lease, number, state))
     }
 
-    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> CallKind<'a, Option<Bytes>> {
+    fn load<'a>(&'a self, lease: &'a LeaseInfo) -> CallFuture<'a, Option<Bytes>> {
         Box::pin(Checkpoints::load(self, lease))
     }
 }

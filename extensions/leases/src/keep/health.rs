@@ -13,7 +13,7 @@ use chinwag::monitoring::{Condition, Gauge};
 use super::cell::Cells;
 use super::checkpoints::LeaseInfo;
 use crate::shared::{Shared, lock};
-use crate::warnings::WarningKind;
+use crate::warnings::Warning;
 
 /// The time between two updates of [`UnsavedAge`], which counts whole seconds.
 const AGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ impl SlotsCondition {
             self.condition.fail_leave(printable(&message));
         }
         if !has_ended {
-            lease.warn(WarningKind::Unsaved, message);
+            lease.warn(Warning::Unsaved, message);
         }
     }
 

@@ -11,11 +11,11 @@ use super::departure::{Departure, Fallback};
 use super::health::SlotsCondition;
 use super::loader::Loader;
 use super::saver::Saver;
-use super::state::{cbor_in, handed_state_of};
+use super::state::{cbor_in, wrap_cbor};
 use crate::lease::Lease;
 use crate::service::HandedState;
 use crate::slots::{Held, Slots};
-use crate::warnings::WarningKind;
+use crate::warnings::Warning;
 
 pub(super) struct Keeper {
     pub(super) slots: Slots,
@@ -55,59 +55,54 @@ impl Keeper {
             checkpointing.map(|it| Saver::spawn(cell.clone(), it, self.health.clone(), guard));
 
         // `serve` comes first, so that even an ending lease opens its state, and can save it.
-        let mut handed_state = lease.take_handed_state();
-        or(self.serve(cell, lease.predecessor(), &mut handed_state), lease.ending()).await;
+        let mut handed = lease.take_handed_state();
+        or(self.serve(cell, lease.predecessor(), &mut handed), lease.ending()).await;
 
         let closed = cell.close();
         finish_commits(cell).await;
 
         let mut fallback = saving.map_or(Fallback::Nothing, Fallback::Save);
         let passing = match closed {
-            Ok(Some(bytes)) => lease.pass(handed_state_of(bytes)),
+            Ok(Some(bytes)) => lease.pass(wrap_cbor(bytes)),
             // The state of a program without `keep` moves on unchanged.
-            Ok(None) if matches!(handed_state, HandedState::State { .. }) => {
+            Ok(None) if matches!(handed, HandedState::State { .. }) => {
                 if self.loader.checkpointing.is_some() {
                     fallback = Fallback::Unsavable;
                 }
-                lease.pass(handed_state.clone())
+                lease.pass(handed.clone())
             }
             Ok(None) => return lease.pass(HandedState::Nothing).finish(None),
             Err(error) => {
                 set.shared.hand_overs_failed.add(1);
                 let message = format!("a slot cannot move to another node: {error}");
-                cell.lease.warn(WarningKind::NotEncoded, message);
+                cell.lease.warn(Warning::NotEncoded, message);
                 lease.pass(HandedState::Pushed).only_to_this_node()
             }
         };
 
-        drop(handed_state);
+        drop(handed);
         Departure::new(cell, &self.health, passing, fallback).run().await;
     }
 
     /// Loads the state of `cell`, and loads it again whenever a panic has discarded it. Never ends.
     /// `predecessor` is the token of the lease that has passed the slot on.
-    async fn serve<T>(
-        &self,
-        cell: &Cell,
-        predecessor: Option<u64>,
-        handed_state: &mut HandedState,
-    ) -> T {
-        if let Some(bytes) = cbor_in(handed_state) {
+    async fn serve<T>(&self, cell: &Cell, predecessor: Option<u64>, handed: &mut HandedState) -> T {
+        if let Some(bytes) = cbor_in(handed) {
             cell.receive(bytes.clone());
         }
 
         let slot = cell.lease.slot();
         let earlier = predecessor.and_then(|token| self.cells.get(Held { slot, token }));
         if !earlier.is_some_and(|earlier| cell.open_stranded(&earlier)) {
-            cell.open(self.loader.load(&cell.lease, &self.health, handed_state).await);
+            cell.open(self.loader.load(&cell.lease, &self.health, handed).await);
         }
 
         loop {
             cell.emptied().await;
             let message = "a closure that changes the state has panicked, so the slot loads again";
-            cell.lease.warn(WarningKind::Spoiled, message);
+            cell.lease.warn(Warning::Spoiled, message);
 
-            cell.open(self.loader.load(&cell.lease, &self.health, handed_state).await);
+            cell.open(self.loader.load(&cell.lease, &self.health, handed).await);
         }
     }
 }

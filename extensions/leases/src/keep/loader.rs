@@ -12,7 +12,7 @@ use super::cell::Loaded;
 use super::checkpoints::{Checkpointing, LeaseInfo, Unreadable};
 use super::health::{Reading, SlotsCondition};
 use super::loading::{Loading, Offer, warn_of_dropped_field};
-use super::state::{AnyState, Decoded, cbor_in, handed_state_of};
+use super::state::{AnyState, Decoded, cbor_in, wrap_cbor};
 use super::traffic::CallKind;
 use crate::error::BoxError;
 use crate::service::HandedState;
@@ -29,23 +29,23 @@ pub(super) struct Loader {
 }
 
 impl Loader {
-    /// Returns the state in `handed_state`, else the checkpoint, else the result of the program's
+    /// Returns the state in `handed`, else the checkpoint, else the result of the program's
     /// `load`. Repeats a step that fails, because the next one would give an older state.
     ///
-    /// `handed_state` is emptied only at the end, so that it can be passed on if the lease ends
+    /// `handed` is emptied only at the end, so that it can be passed on if the lease ends
     /// first.
     pub(super) async fn load(
         &self,
         lease: &LeaseInfo,
         health: &SlotsCondition,
-        handed_state: &mut HandedState,
+        handed: &mut HandedState,
     ) -> Loaded {
         let reading = health.reading(lease);
 
-        if matches!(handed_state, HandedState::State { .. }) {
-            let read = || self.read(lease, &reading, handed_state);
+        if matches!(handed, HandedState::State { .. }) {
+            let read = || self.read(lease, &reading, handed);
             let Loaded { state, .. } = until_done(lease, Step::ReadState, read).await;
-            *handed_state = HandedState::Nothing;
+            *handed = HandedState::Nothing;
             return Loaded { state, is_unsaved: true };
         }
 
@@ -77,18 +77,18 @@ impl Loader {
         };
 
         traffic.note_len(bytes.len());
-        self.read(lease, reading, &handed_state_of(bytes)).await.map(Some)
+        self.read(lease, reading, &wrap_cbor(bytes)).await.map(Some)
     }
 
-    /// Returns the state in `handed_state`, which the program's `load` may convert. It is unsaved
+    /// Returns the state in `handed`, which the program's `load` may convert. It is unsaved
     /// if so.
     async fn read(
         &self,
         lease: &LeaseInfo,
         reading: &Reading<'_>,
-        handed_state: &HandedState,
+        handed: &HandedState,
     ) -> Result<Loaded, BoxError> {
-        let decoded = match cbor_in(handed_state) {
+        let decoded = match cbor_in(handed) {
             Some(bytes) => (self.decode)(bytes),
             None => Err("its holder did not use `keep`".into()),
         };
@@ -96,14 +96,14 @@ impl Loader {
         match decoded {
             Ok(Decoded { state, ignored_field: None }) => Ok(Loaded { state, is_unsaved: false }),
             Ok(Decoded { state, ignored_field: Some(field) }) => {
-                let offer = Offer::PartlyRead(handed_state.clone());
+                let offer = Offer::PartlyRead(handed.clone());
                 self.convert(lease, offer).await.or_else(|outcome| {
                     warn_of_dropped_field(lease, &field, &outcome);
                     Ok(Loaded { state, is_unsaved: false })
                 })
             }
             Err(why) => {
-                let offer = Offer::Unreadable(handed_state.clone());
+                let offer = Offer::Unreadable(handed.clone());
                 self.convert(lease, offer).await.map_err(|outcome| {
                     let message = format!("its state has another type, and {outcome}: {why}");
                     reading.fail(&message);

@@ -12,7 +12,7 @@ use super::checkpoints::LeaseInfo;
 use super::state::cbor_in;
 use crate::error::InheritError;
 use crate::service::HandedState;
-use crate::warnings::WarningKind;
+use crate::warnings::Warning;
 
 /// The state that a call of `load` may inherit.
 pub(super) enum Offer {
@@ -74,16 +74,13 @@ impl Loading {
     /// [`InheritError`] if this program cannot read the state, and it is no valid `B` either.
     /// Another type can then be tried.
     pub fn inherit<B: Described>(&self) -> Result<Option<Received<B>>, InheritError> {
-        let (handed_state, state) = match &self.offer {
+        let (handed, state) = match &self.offer {
             Offer::Nothing => return Ok(None),
-            Offer::Unreadable(handed_state) => (handed_state, handed_state.decode::<B>()?),
-            Offer::PartlyRead(handed_state) => {
-                (handed_state, handed_state.decode::<B>().unwrap_or(None))
-            }
+            Offer::Unreadable(handed) => (handed, handed.decode::<B>()?),
+            Offer::PartlyRead(handed) => (handed, handed.decode::<B>().unwrap_or(None)),
         };
 
-        let ignored =
-            cbor_in(handed_state).and_then(|bytes| IgnoredFields::find_for_body::<B>(bytes));
+        let ignored = cbor_in(handed).and_then(|bytes| IgnoredFields::find_for_body::<B>(bytes));
         if let Some(ignored) = ignored {
             if matches!(self.offer, Offer::PartlyRead(_)) {
                 return Ok(None);
@@ -99,10 +96,7 @@ impl Loading {
 /// Logs that the state of the slot of `lease` loses `field` for the reason `why`.
 pub(super) fn warn_of_dropped_field(lease: &LeaseInfo, field: &str, why: &str) {
     let field = excerpt(field.escape_debug());
-    lease.warn(
-        WarningKind::FieldDropped,
-        format!("a state loses the unknown field `{field}`: {why}"),
-    );
+    lease.warn(Warning::FieldDropped, format!("a state loses the unknown field `{field}`: {why}"));
 }
 
 impl fmt::Debug for Loading {

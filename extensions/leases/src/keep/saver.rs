@@ -18,7 +18,7 @@ use super::health::SlotsCondition;
 use super::traffic::{CallKind, CallPermit};
 use crate::error::BoxError;
 use crate::shared::lock;
-use crate::warnings::{Step, WarningKind};
+use crate::warnings::{Step, Warning};
 
 /// The handle of a running [`Saver`]. Dropping it ends the saver, and reports the loss of the
 /// changes that are neither saved nor handed over by then.
@@ -234,7 +234,7 @@ impl Saver {
         let saved = permit.run(save).await?;
         match saved {
             Saved::Durably => self.saved_hash = Some(hash),
-            Saved::Locally => lease.warn(WarningKind::SavedLocally, SavedLocally),
+            Saved::Locally => lease.warn(Warning::SavedLocally, SavedLocally),
         }
         Ok(saved)
     }

@@ -45,13 +45,13 @@ where
 }
 
 /// Wraps a state that is encoded as CBOR, for a hand-over.
-pub(super) fn handed_state_of(bytes: Bytes) -> HandedState {
+pub(super) fn wrap_cbor(bytes: Bytes) -> HandedState {
     HandedState::State { fingerprint: cbor_fingerprint(), bytes }
 }
 
-/// Returns the state in `handed_state`, if there is one and it is CBOR.
-pub(super) fn cbor_in(handed_state: &HandedState) -> Option<&Bytes> {
-    match handed_state {
+/// Returns the state in `handed`, if there is one and it is CBOR.
+pub(super) fn cbor_in(handed: &HandedState) -> Option<&Bytes> {
+    match handed {
         HandedState::State { fingerprint, bytes } if *fingerprint == cbor_fingerprint() => {
             Some(bytes)
         }

@@ -39,7 +39,7 @@ pub(super) enum Phase {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum VoteReply {
+pub(super) enum Response {
     Awaited,
     /// The call has failed, but the request may have reached the voter.
     Lost,
@@ -50,7 +50,7 @@ pub(super) enum VoteReply {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vote {
     pub(super) voter: NodeId,
-    pub(super) reply: VoteReply,
+    pub(super) reply: Response,
     /// The time, on both clocks, just before the last granted request was sent.
     granted: Option<(Instant, WallTime)>,
 }
@@ -58,7 +58,7 @@ pub(super) struct Vote {
 impl Acquisition {
     /// Returns an attempt that is sent to `voters`.
     pub(super) fn attempt(now: Now, term: Term, lease_id: LeaseId, voters: &[NodeId]) -> Self {
-        let vote = |&voter| Vote { voter, reply: VoteReply::Awaited, granted: None };
+        let vote = |&voter| Vote { voter, reply: Response::Awaited, granted: None };
         Self {
             lease_id,
             stays_until: now.mono + term.window(),
@@ -79,12 +79,12 @@ impl Acquisition {
         now: Now,
         (term, quorum): (Term, &Quorum),
         (voter, sent): (NodeId, Now),
-        reply: VoteReply,
+        reply: Response,
     ) {
         let at = self.vote_index(voter);
         self.votes[at].reply = reply;
 
-        let is_granted = matches!(reply, VoteReply::Said(Verdict::Granted | Verdict::Outranked));
+        let is_granted = matches!(reply, Response::Said(Verdict::Granted | Verdict::Outranked));
         if !is_granted || !self.lasts(now) {
             return; // rules 1 and 3
         }
@@ -108,7 +108,7 @@ impl Acquisition {
             return at;
         }
 
-        self.votes.push(Vote { voter, reply: VoteReply::Awaited, granted: None });
+        self.votes.push(Vote { voter, reply: Response::Awaited, granted: None });
         self.votes.len() - 1
     }
 
@@ -137,14 +137,14 @@ impl Acquisition {
     /// the host was suspended.
     pub(super) fn is_outranked(&self, quorum: &Quorum) -> bool {
         let knows_higher = |vote: &Vote| {
-            matches!(vote.reply, VoteReply::Said(Verdict::Outranked | Verdict::Superseded))
+            matches!(vote.reply, Response::Said(Verdict::Outranked | Verdict::Superseded))
         };
         self.votes.iter().any(knows_higher)
             && quorum.agreed(|id| self.vote(id).is_some_and(knows_higher))
     }
 
     pub(super) fn is_answered(&self) -> bool {
-        !self.votes.iter().any(|vote| matches!(vote.reply, VoteReply::Awaited))
+        !self.votes.iter().any(|vote| matches!(vote.reply, Response::Awaited))
     }
 
     fn vote(&self, voter: NodeId) -> Option<&Vote> {

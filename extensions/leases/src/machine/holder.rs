@@ -6,7 +6,7 @@ use chinwag::NodeId;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, Now};
 
-use super::acquisition::{Acquisition, Phase, VoteReply};
+use super::acquisition::{Acquisition, Phase, Response};
 use super::outbox::VoterOutbox;
 use super::slot::{Common, Slot};
 use super::{Answer, Ask, Event, LeaseId, Quorum, Request, Term, Verdict, shortened};
@@ -151,9 +151,7 @@ impl Holder {
     /// removed.
     pub fn release(&mut self, now: Instant, lease_id: LeaseId) {
         let slot = &mut self.slots[lease_id.slot as usize];
-        if let Some(at) =
-            slot.leases.iter().position(|acquisition| acquisition.lease_id == lease_id)
-        {
+        if let Some(at) = slot.leases.iter().position(|lease| lease.lease_id == lease_id) {
             slot.leases.remove(at);
             self.common.release(lease_id); // rule 4
             if slot.heir_of.is_none() {
@@ -192,24 +190,22 @@ impl Holder {
 
         for (at, (ask, lease_id)) in asks.into_iter().enumerate() {
             let slot = &mut self.slots[lease_id.slot as usize];
-            let mut tenures = slot.leases.iter_mut().chain(&mut slot.attempt);
-            let Some(acquisition) = tenures.find(|acquisition| acquisition.lease_id == lease_id)
-            else {
+            let mut acquisitions = slot.leases.iter_mut().chain(&mut slot.attempt);
+            let Some(acquisition) = acquisitions.find(|it| it.lease_id == lease_id) else {
                 continue;
             };
             if matches!(ask, Ask::Undo | Ask::Release) {
                 continue;
             }
 
-            let reply =
-                answer.map_or(VoteReply::Lost, |answer| VoteReply::Said(answer.verdicts[at]));
+            let reply = answer.map_or(Response::Lost, |answer| Response::Said(answer.verdicts[at]));
             acquisition.count(now, (term, quorum), (voter, sent), reply);
             self.conclude(now.mono, lease_id, reply);
         }
     }
 
     /// Acts on a counted `reply`, if `lease_id` is the present attempt of its slot.
-    fn conclude(&mut self, now: Instant, lease_id: LeaseId, reply: VoteReply) {
+    fn conclude(&mut self, now: Instant, lease_id: LeaseId, reply: Response) {
         let slot = &mut self.slots[lease_id.slot as usize];
         if slot.attempt.as_ref().is_none_or(|attempt| attempt.lease_id != lease_id) {
             return;
@@ -228,9 +224,9 @@ impl Holder {
         }
 
         match reply {
-            VoteReply::Said(Verdict::HeldBy(holder)) => slot.held_by = Some(holder),
+            Response::Said(Verdict::HeldBy(holder)) => slot.held_by = Some(holder),
             // A later lease has begun, so no further attempt can inherit the offered one (rule 8).
-            VoteReply::Said(Verdict::Superseded) if slot.heir_of.is_some() => {
+            Response::Said(Verdict::Superseded) if slot.heir_of.is_some() => {
                 slot.heir_of = None;
                 slot.undo(now, &mut self.common);
                 self.common.events.push_back(Event::Superseded(lease_id.slot));
@@ -246,9 +242,7 @@ impl Holder {
 
         let outboxes = &mut self.common.outboxes;
         // An outbox stays until its call has ended, or a later call could get its answer.
-        outboxes.retain(|id, outbox| {
-            outbox.sent.is_some() || quorum.voters().any(|voter| voter == *id)
-        });
+        outboxes.retain(|id, it| it.sent.is_some() || quorum.voters().any(|voter| voter == *id));
         for voter in quorum.voters() {
             outboxes.entry(voter).or_default();
         }
@@ -360,10 +354,8 @@ impl Holder {
     }
 
     fn lease(&mut self, lease_id: LeaseId) -> Option<&mut Acquisition> {
-        self.slots[lease_id.slot as usize]
-            .leases
-            .iter_mut()
-            .find(|lease| lease.lease_id == lease_id)
+        let slot = &mut self.slots[lease_id.slot as usize];
+        slot.leases.iter_mut().find(|lease| lease.lease_id == lease_id)
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct VoterGrant {
 
 /// The facts about the voter and the message that decide an attempt, beside the slot's record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct AttemptContext {
+pub(super) struct AskContext {
     pub(super) now: Now,
     /// Whether the grants of the voter's previous run have expired (rule 5).
     pub(super) has_waited: bool,
@@ -72,7 +72,7 @@ impl Record {
     }
 
     /// Decides a request for a new lease on a vacant slot.
-    pub(super) fn attempt(&mut self, grant: VoterGrant, given: AttemptContext) -> Verdict {
+    pub(super) fn attempt(&mut self, grant: VoterGrant, given: AskContext) -> Verdict {
         if let Some(holder) = self.holder(given.now.mono) {
             return Verdict::HeldBy(holder.to); // rule 2
         }
@@ -87,12 +87,7 @@ impl Record {
     }
 
     /// Decides a request for a new lease that directly follows the lease `of`.
-    pub(super) fn inherit(
-        &mut self,
-        of: LeaseId,
-        grant: VoterGrant,
-        given: AttemptContext,
-    ) -> Verdict {
+    pub(super) fn inherit(&mut self, of: LeaseId, grant: VoterGrant, given: AskContext) -> Verdict {
         if self.begun > of.token {
             return Verdict::Superseded;
         }
@@ -112,7 +107,7 @@ impl Record {
     }
 
     /// Stores `grant` if its token is above `above` and within the voter's bounds.
-    fn add(&mut self, grant: VoterGrant, above: u64, given: AttemptContext) -> Verdict {
+    fn add(&mut self, grant: VoterGrant, above: u64, given: AskContext) -> Verdict {
         let token = grant.lease_id.token;
         let above = self.highest().max(self.floor).max(above);
         if token <= above || token > given.token_max {

@@ -8,7 +8,7 @@ use chinwag::NodeId;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::{Instant, Now, nanos};
 
-use super::acquisition::{Acquisition, Phase, VoteReply};
+use super::acquisition::{Acquisition, Phase, Response};
 use super::outbox::VoterOutbox;
 use super::{Ask, Event, LeaseId, Quorum, Term, Verdict};
 
@@ -27,9 +27,9 @@ pub(super) struct Common {
 
 impl Common {
     pub(super) fn release(&mut self, lease_id: LeaseId) {
-        self.outboxes
-            .values_mut()
-            .for_each(|outbox| _ = outbox.queued.insert(lease_id, Ask::Release));
+        for outbox in self.outboxes.values_mut() {
+            outbox.queued.insert(lease_id, Ask::Release);
+        }
     }
 
     /// Marks a held lease as ending (rule 7).
@@ -142,9 +142,7 @@ impl Slot {
             return None;
         }
 
-        let can_move = |acquisition: &&mut Acquisition| {
-            acquisition.phase == Phase::Held && now >= acquisition.stays_until
-        };
+        let can_move = |it: &&mut Acquisition| it.phase == Phase::Held && now >= it.stays_until;
         self.leases.iter_mut().find(can_move)
     }
 
@@ -156,9 +154,9 @@ impl Slot {
         let mut offers = Vec::new();
         for vote in &attempt.votes {
             match (vote.reply, common.outboxes.get_mut(&vote.voter)) {
-                (VoteReply::Said(Verdict::Token(token)), _) => offers.push(token),
+                (Response::Said(Verdict::Token(token)), _) => offers.push(token),
                 (
-                    VoteReply::Awaited | VoteReply::Lost | VoteReply::Said(Verdict::Granted),
+                    Response::Awaited | Response::Lost | Response::Said(Verdict::Granted),
                     Some(outbox),
                 ) => {
                     outbox.undo(attempt.lease_id);
@@ -190,9 +188,9 @@ impl Slot {
         };
 
         let asks = self.is_asking().then_some(self.ask_at).into_iter();
-        let tenures = self.leases.iter().chain(&self.attempt).flat_map(of_lease);
+        let acquisitions = self.leases.iter().chain(&self.attempt).flat_map(of_lease);
         let takeover = self.heir_of.map(|(_, until)| until);
-        asks.chain(takeover).chain(tenures)
+        asks.chain(takeover).chain(acquisitions)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chinwag::NodeId;
 use chinwag::protocol::time::{Instant, Now, WallTime};
 
-use super::record::{AttemptContext, Record, Renewal, VoterGrant};
+use super::record::{AskContext, Record, Renewal, VoterGrant};
 use super::{Answer, Ask, LeaseId, Quorum, Request, Term, Verdict, VoterState, stretched};
 use crate::limits::{NAME_LEN_MAX, SLOTS_MAX, VOTER_NAMES_MAX};
 
@@ -138,7 +138,7 @@ impl Voter {
     }
 
     /// Advances `wall_max`, and returns the facts that decide the attempts of `request`.
-    fn circumstances(&mut self, now: Now, request: &Request) -> AttemptContext {
+    fn circumstances(&mut self, now: Now, request: &Request) -> AskContext {
         let has_waited = self.has_waited(now.mono);
         self.wall_max = self.wall_max.max(now.wall);
         if has_waited {
@@ -147,7 +147,7 @@ impl Voter {
         }
 
         let token_max = (self.wall_max + self.term.0 / 2).as_micros(); // rule 6
-        AttemptContext { now, has_waited, token_max, is_stable: request.is_stable }
+        AskContext { now, has_waited, token_max, is_stable: request.is_stable }
     }
 
     /// Checks that the voter can track the lease `name` with `count` slots. To make that possible,

@@ -34,14 +34,14 @@ struct OwnEntry {
     key: Arc<str>,
     value: Bytes,
     version: u64,
-    /// The journal version at which the key was added. Overwriting the value does not change it.
+    /// The version at which the key was added. Overwriting the value does not change it.
     since: u64,
 }
 
 #[derive(Default)]
 struct ReaderProgress {
     waker: TaskWaker,
-    /// The journal version of the latest cut (atomic batch of changes) begun for this reader, or
+    /// The version of the latest cut (atomic batch of changes) begun for this reader, or
     /// `None` before the first.
     cut_at: Option<u64>,
     /// The keys that existed at version `cut_at` and were removed since. The next batch sends them.

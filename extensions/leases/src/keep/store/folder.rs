@@ -37,7 +37,7 @@ pub(super) struct Entry {
 }
 
 /// The value of a head.
-struct CheckpointHead<'a> {
+struct Manifest<'a> {
     number: u64,
     parts: u32,
     end: &'a [u8],
@@ -72,7 +72,7 @@ impl<'a> Folder<'a> {
             parts += 1;
         }
 
-        let head = CheckpointHead { number, parts, end: &state }.encode();
+        let head = Manifest { number, parts, end: &state }.encode();
         self.keyspace.put(self.head_key(token), head, Consistency::Quorum).await?;
         Ok(())
     }
@@ -83,7 +83,7 @@ impl<'a> Folder<'a> {
         (token, number): (u64, u64),
         state: &[u8],
     ) -> Result<(), WriteError> {
-        let head = CheckpointHead { number, parts: 0, end: state }.encode();
+        let head = Manifest { number, parts: 0, end: state }.encode();
         self.keyspace.put(self.head_key(token), head, Consistency::None).await.map(drop)
     }
 
@@ -91,7 +91,7 @@ impl<'a> Folder<'a> {
     async fn delete_failed_saves(&self, token: u64) -> Result<(), BoxError> {
         let key = self.head_key(token);
         let head = self.keyspace.get(&key, Consistency::None).await?;
-        let needed = head.as_deref().and_then(CheckpointHead::decode).map(|head| head.number);
+        let needed = head.as_deref().and_then(Manifest::decode).map(|head| head.number);
 
         let entries = self.list_locally().await?;
         let is_spare =
@@ -127,8 +127,7 @@ impl<'a> Folder<'a> {
         let key = self.head_key(token);
         let head = self.value(&found, &key).await?;
         let damaged = || Unreadable(format!("the head {key} is too short"));
-        let CheckpointHead { number, parts, end } =
-            CheckpointHead::decode(&head).ok_or_else(damaged)?;
+        let Manifest { number, parts, end } = Manifest::decode(&head).ok_or_else(damaged)?;
 
         let mut state = Vec::new();
         for index in 0..parts {
@@ -211,7 +210,7 @@ impl Entry {
     }
 }
 
-impl<'a> CheckpointHead<'a> {
+impl<'a> Manifest<'a> {
     fn encode(&self) -> Vec<u8> {
         [&self.number.to_be_bytes()[..], &self.parts.to_be_bytes(), self.end].concat()
     }

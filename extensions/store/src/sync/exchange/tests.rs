@@ -8,13 +8,17 @@ use chinwag_sim::{World, check, millis, secs};
 use super::transfer::TOO_LONG;
 use super::*;
 use crate::limits::{EXCHANGE_TIMEOUTS_MAX, KEYSPACES_HELD_MAX};
+use crate::model::document::Version;
+use crate::model::key::Key;
+use crate::model::range::hash_of;
 use crate::replica::wire::{
-    self, Compared, Doc, Fetch, Fetched, PurgeToken, RawFreshness, Replicate, Roots, RootsReply,
-    Scan, Scanned, Seqno,
+    self, Compare, Compared, Doc, Fetch, Fetched, PurgeToken, RawFreshness, Replicate, Roots,
+    RootsReply, Scan, Scanned, Seqno,
 };
 use crate::roster::ledger::{self, Ledger};
 use crate::roster::raw::later;
 use crate::roster::summary;
+use crate::sync::peers;
 use crate::sync::service::StoreService;
 use crate::{Consistency, Document, MemoryStorage, Storage, Store, StoreExtension};
 
@@ -188,7 +192,7 @@ impl Service for Refusing {
 
 impl Handler<Roots> for Refusing {
     async fn handle(&self, _: &Context, _: View<Roots>) -> Result<RootsReply, Status> {
-        Err(Status::new(Code::AppError, crate::sync::peers::NOT_A_REPLICA))
+        Err(Status::new(Code::AppError, peers::NOT_A_REPLICA))
     }
 }
 
