@@ -31,23 +31,14 @@ pub(super) enum Fallback {
 
 /// A state that is being passed on. Dropping this releases the slot, and reports a loss.
 pub(super) struct Departure<'a> {
-    cell: &'a Cell,
-    health: &'a SlotsCondition,
-    passing: PendingHandOver,
-    fallback: Fallback,
-    has_arrived: bool,
+    pub(super) cell: &'a Cell,
+    pub(super) health: &'a SlotsCondition,
+    pub(super) passing: PendingHandOver,
+    pub(super) fallback: Fallback,
+    pub(super) has_arrived: bool,
 }
 
-impl<'a> Departure<'a> {
-    pub(super) fn new(
-        cell: &'a Cell,
-        health: &'a SlotsCondition,
-        passing: PendingHandOver,
-        fallback: Fallback,
-    ) -> Self {
-        Self { cell, health, passing, fallback, has_arrived: false }
-    }
-
+impl Departure<'_> {
     /// Hands the state over, and saves it once more unless another node soon takes it.
     pub(super) async fn run(mut self) {
         let cell = self.cell;

@@ -81,7 +81,7 @@ impl Keeper {
         };
 
         drop(handed);
-        Departure::new(cell, &self.health, passing, fallback).run().await;
+        Departure { cell, health: &self.health, passing, fallback, has_arrived: false }.run().await;
     }
 
     /// Loads the state of `cell`, and loads it again whenever a panic has discarded it. Never ends.

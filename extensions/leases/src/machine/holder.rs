@@ -190,8 +190,8 @@ impl Holder {
 
         for (at, (ask, lease_id)) in asks.into_iter().enumerate() {
             let slot = &mut self.slots[lease_id.slot as usize];
-            let mut acquisitions = slot.leases.iter_mut().chain(&mut slot.attempt);
-            let Some(acquisition) = acquisitions.find(|it| it.lease_id == lease_id) else {
+            let mut all = slot.leases.iter_mut().chain(&mut slot.attempt);
+            let Some(acquisition) = all.find(|it| it.lease_id == lease_id) else {
                 continue;
             };
             if matches!(ask, Ask::Undo | Ask::Release) {

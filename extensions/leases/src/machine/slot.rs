@@ -153,15 +153,12 @@ impl Slot {
 
         let mut offers = Vec::new();
         for vote in &attempt.votes {
-            match (vote.reply, common.outboxes.get_mut(&vote.voter)) {
-                (Response::Said(Verdict::Token(token)), _) => offers.push(token),
-                (
-                    Response::Awaited | Response::Lost | Response::Said(Verdict::Granted),
-                    Some(outbox),
-                ) => {
-                    outbox.undo(attempt.lease_id);
+            match vote.reply {
+                Response::Said(Verdict::Token(token)) => offers.push(token),
+                Response::Awaited | Response::Lost | Response::Said(Verdict::Granted) => {
+                    common.outboxes.entry(vote.voter).and_modify(|it| it.undo(attempt.lease_id));
                 }
-                _ => {}
+                Response::Said(_) => {}
             }
         }
 

@@ -100,7 +100,7 @@ impl Voter {
         request: &Request,
     ) -> Vec<Verdict> {
         let can_renew = self.can_renew(now.mono);
-        let given = self.circumstances(now, request);
+        let given = self.ask_context(now, request);
         let until = now.mono + stretched(self.term.0);
         let names_run = request.run == Some(self.run);
         let renewal = if names_run { Renewal::Confirming } else { Renewal::Plain }; // rule 9
@@ -138,7 +138,7 @@ impl Voter {
     }
 
     /// Advances `wall_max`, and returns the facts that decide the attempts of `request`.
-    fn circumstances(&mut self, now: Now, request: &Request) -> AskContext {
+    fn ask_context(&mut self, now: Now, request: &Request) -> AskContext {
         let has_waited = self.has_waited(now.mono);
         self.wall_max = self.wall_max.max(now.wall);
         if has_waited {

@@ -19,6 +19,7 @@ const ITEM_LEN: usize = 32;
 
 /// The sending side of the registry: this node's own entries, and each reading member's progress.
 /// It keeps no history, so a slow reader gets only the newest values.
+#[derive(Default)]
 pub(crate) struct OwnEntries {
     by_key: BTreeMap<Arc<str>, Arc<OwnEntry>>,
     by_version: BTreeMap<u64, Arc<OwnEntry>>,
@@ -58,14 +59,7 @@ enum Unsent {
 
 impl OwnEntries {
     pub(super) fn new(len_max: usize) -> Self {
-        Self {
-            by_key: BTreeMap::new(),
-            by_version: BTreeMap::new(),
-            version: 0,
-            len: 0,
-            len_max,
-            readers: BTreeMap::new(),
-        }
+        Self { len_max, ..Self::default() }
     }
 
     pub(super) fn version(&self) -> u64 {

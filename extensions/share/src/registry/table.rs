@@ -11,6 +11,7 @@ use super::entry::{Change, Entry};
 use super::watchers::{Due, Watcher, WatcherId, Watchers};
 use crate::mesh::protocol::{Effects, Run, TaskWaker};
 
+#[derive(Default)]
 pub(super) struct Table {
     /// Each member's value for each key, sorted by member id.
     values: BTreeMap<Arc<str>, Vec<(Run, Bytes)>>,
@@ -28,12 +29,7 @@ pub(super) struct Gauges {
 
 impl Table {
     pub(super) fn new(gauges: Gauges) -> Self {
-        Self {
-            values: BTreeMap::new(),
-            stale: BTreeSet::new(),
-            watchers: Watchers::default(),
-            gauges,
-        }
+        Self { gauges, ..Self::default() }
     }
 
     /// Sets the value that `member` has for `key`, or removes it if `value` is `None`. Notifies the

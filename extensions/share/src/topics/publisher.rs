@@ -19,6 +19,7 @@ use crate::mesh::protocol::{Effects, Refusal, Run, Source, TaskWaker};
 const CONFIRMED_LEN_MAX: usize = 8 * BACKLOG_LEN_MAX;
 
 /// The sending side of the topics: each member's subscribed topics and queue of unsent messages.
+#[derive(Default)]
 pub(crate) struct Publisher {
     readers: BTreeMap<Run, ReaderState>,
     by_topic: BTreeMap<Arc<str>, Vec<Run>>,
@@ -42,13 +43,7 @@ struct ReaderState {
 
 impl Publisher {
     pub(super) fn new(lag_len_max: usize) -> Self {
-        Self {
-            readers: BTreeMap::new(),
-            by_topic: BTreeMap::new(),
-            batch: None,
-            published: TopicFilter::default(),
-            lag_len_max,
-        }
+        Self { lag_len_max, ..Self::default() }
     }
 
     /// Queues `message` for all members that subscribe to its topic.

@@ -24,6 +24,7 @@ const REQUEST_LEN: usize = 48 * 1024;
 
 /// The receiving side of the topics. It tells each publisher this node's topics, and queues the
 /// incoming messages for the local subscriptions.
+#[derive(Default)]
 pub(crate) struct Subscribers {
     numbers: BTreeMap<Arc<str>, u64>,
     /// The subscribed topics by their sequence numbers, which rise in the order of subscribing.
@@ -70,16 +71,7 @@ struct PublisherStream {
 
 impl Subscribers {
     pub(super) fn new(terms: Terms, absent: Absent, topic_count: Gauge) -> Self {
-        Self {
-            numbers: BTreeMap::new(),
-            topics: BTreeMap::new(),
-            last_number: 0,
-            streams: BTreeMap::new(),
-            late: BTreeSet::new(),
-            absent,
-            terms: Arc::new(terms),
-            topic_count,
-        }
+        Self { absent, terms: Arc::new(terms), topic_count, ..Self::default() }
     }
 
     pub(super) fn add(

@@ -22,6 +22,7 @@
 //! or drawn.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -118,9 +119,16 @@ impl Exchanger {
     fn begin(&self, peer: NodeId) -> Result<(), Failure> {
         let node = self.shared.replica.node()?;
         lock(&self.running).insert(peer);
-        let under_way =
-            ExchangeGuard { peer, running: self.running.clone(), shared: self.shared.clone() };
-        node.spawn(under_way.run());
+
+        // The guard frees the slot of the exchange, even after a panic.
+        let running = self.running.clone();
+        let shared = self.shared.clone();
+        let slot = DropGuard::new(peer, move |peer| {
+            lock(&running).remove(&peer);
+            // A requested exchange can start now.
+            shared.spread.wake();
+        });
+        node.spawn(run_exchange(self.shared.clone(), peer, slot));
         Ok(())
     }
 
@@ -319,52 +327,34 @@ impl Drop for Exchanger {
     }
 }
 
-/// A guard for a running exchange. When dropped, even by a panic, it removes `peer` from `running`
-/// and wakes the task that starts exchanges.
-struct ExchangeGuard {
-    peer: NodeId,
-    running: Arc<Mutex<BTreeSet<NodeId>>>,
-    shared: Arc<Shared>,
-}
+/// Runs an exchange with `peer`, during which it holds the guard `slot`. If a failure needs a
+/// pause, waits it out and wakes the `Exchanger`.
+async fn run_exchange(shared: Arc<Shared>, peer: NodeId, slot: impl Send) {
+    let runtime = shared.replica.runtime();
+    let Err(status) = Exchange::run(&shared, peer, ExchangeGoal::Equalise).await else {
+        shared.replica.counters().exchanges += 1;
+        lock(&shared.setbacks).clear(peer);
+        return;
+    };
 
-impl ExchangeGuard {
-    /// Runs the exchange. If a failure needs a pause, waits it out and wakes the `Exchanger`.
-    async fn run(self) {
-        let shared = self.shared.clone();
-        let runtime = shared.replica.runtime();
-        let Err(status) = Exchange::run(&shared, self.peer, ExchangeGoal::Equalise).await else {
-            shared.replica.counters().exchanges += 1;
-            lock(&shared.setbacks).clear(self.peer);
-            return;
-        };
-
-        shared.replica.counters().exchanges_failed += 1;
-        if is_unfinished(&status) {
-            // The exchange has reached one of its limits, or the peer has lost its vote or its
-            // storage, or does not know this replica yet. None of these needs a pause.
-            lock(&shared.setbacks).clear(self.peer);
-            shared.spread.request_exchange(self.peer);
-            return;
-        }
-
-        let now = runtime.now().mono;
-        let live = shared.replica.standing.peers();
-        lock(&shared.setbacks).retain(&live);
-        let until = lock(&shared.setbacks).note_failure(self.peer, now);
-
-        // The pause must not occupy one of the `EXCHANGES_MAX` slots.
-        drop(self);
-        runtime.sleep_until(until).await;
-        shared.spread.wake();
+    shared.replica.counters().exchanges_failed += 1;
+    if is_unfinished(&status) {
+        // The exchange has reached one of its limits, or the peer has lost its vote or its
+        // storage, or does not know this replica yet. None of these needs a pause.
+        lock(&shared.setbacks).clear(peer);
+        shared.spread.request_exchange(peer);
+        return;
     }
-}
 
-impl Drop for ExchangeGuard {
-    fn drop(&mut self) {
-        lock(&self.running).remove(&self.peer);
-        // A slot is free now, so a requested exchange can start.
-        self.shared.spread.wake();
-    }
+    let now = runtime.now().mono;
+    let live = shared.replica.standing.peers();
+    lock(&shared.setbacks).retain(&live);
+    let until = lock(&shared.setbacks).note_failure(peer, now);
+
+    // The pause must not occupy one of the `EXCHANGES_MAX` slots.
+    drop(slot);
+    runtime.sleep_until(until).await;
+    shared.spread.wake();
 }
 
 /// The divisor of `exchange_interval` that gives the mean delay before a requested exchange starts.
