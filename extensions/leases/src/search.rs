@@ -85,7 +85,7 @@ pub(crate) async fn search(
             for slot in slots {
                 match claims.next().unwrap_or(Claim::Lacks(None)) {
                     Claim::Holds(token) => {
-                        _ = findings.holders.insert(slot, KnownHolder { id, token })
+                        findings.holders.insert(slot, KnownHolder { id, token });
                     }
                     Claim::Lacks(hint) => unclaimed.push((slot, hint)),
                 }
