@@ -56,8 +56,8 @@ pub(crate) fn has_journal(file: &[u8]) -> bool {
 /// Returns the tables in redb's part of a file, without the journal's own.
 pub(crate) fn tables(mut file: &[u8]) -> Tables {
     if has_journal(file) {
-        let half_len = u32::from_le_bytes(file[20..24].try_into().expect("four bytes"));
-        file = &file[4_096 + 2 * half_len as usize..];
+        let segment_len = u32::from_le_bytes(file[20..24].try_into().expect("four bytes"));
+        file = &file[4_096 + 2 * segment_len as usize..];
     }
     let copy = InMemoryBackend::new();
     copy.set_len(file.len() as u64).expect("grown");

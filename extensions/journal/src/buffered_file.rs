@@ -183,12 +183,12 @@ mod tests {
             for backend in [&file, &plain] {
                 backend.set_len(40).and_then(|()| backend.write(0, &[7; 40])).expect("in memory");
             }
-            let over = BufferedFile::new(file);
+            let buffered = BufferedFile::new(file);
             let mut len = 40;
             for step in 0..20 {
                 if rng.u8(..3) == 0 {
                     len = 1 + rng.u64(..80);
-                    over.set_len(len).and(plain.set_len(len)).expect("in memory");
+                    buffered.set_len(len).and(plain.set_len(len)).expect("in memory");
                 }
                 let mut part = || {
                     let offset = rng.u64(..len);
@@ -197,14 +197,18 @@ mod tests {
                 let (at, count) = part();
                 let (from, read) = part();
                 let data = vec![100 + step; usize::try_from(count).expect("short")];
-                over.write(at, &data).and(plain.write(at, &data)).expect("in memory");
-                assert_eq!(bytes(&over, from, read), bytes(&plain, from, read), "{seed} {step}");
-                assert_eq!(over.len().ok(), Some(len));
-                over.read(len, &mut [0]).expect_err("past the end");
+                buffered.write(at, &data).and(plain.write(at, &data)).expect("in memory");
+                assert_eq!(
+                    bytes(&buffered, from, read),
+                    bytes(&plain, from, read),
+                    "{seed} {step}"
+                );
+                assert_eq!(buffered.len().ok(), Some(len));
+                buffered.read(len, &mut [0]).expect_err("past the end");
             }
-            assert_eq!(bytes(&*over.below, 0, 40), [7; 40]);
-            over.release().expect("in memory");
-            assert_eq!(bytes(&*over.below, 0, len), bytes(&plain, 0, len));
+            assert_eq!(bytes(&*buffered.below, 0, 40), [7; 40]);
+            buffered.release().expect("in memory");
+            assert_eq!(bytes(&*buffered.below, 0, len), bytes(&plain, 0, len));
         }
     }
 }

@@ -69,14 +69,14 @@ impl Head {
     /// The head for a file in memory, which should be small, and whose records are never replayed.
     pub(crate) const IN_MEMORY: Self = Self::SIMULATED;
 
-    /// Returns a head with a random salt, and segments of `half_len` bytes.
+    /// Returns a head with a random salt, and segments of `segment_len` bytes.
     ///
     /// # Panics
-    /// Unless `half_len` is a multiple of 4 KiB, from 4 KiB to 64 MiB.
+    /// Unless `segment_len` is a multiple of 4 KiB, from 4 KiB to 64 MiB.
     #[expect(clippy::disallowed_types, reason = "the writers of values must not know the salt")]
-    pub fn random(half_len: u32) -> Self {
-        assert!(is_segment_len(half_len), "a half cannot have {half_len} bytes");
-        Self { segment_len: half_len, salt: std::hash::RandomState::new().hash_one(()) }
+    pub fn random(segment_len: u32) -> Self {
+        assert!(is_segment_len(segment_len), "a segment cannot have {segment_len} bytes");
+        Self { segment_len, salt: std::hash::RandomState::new().hash_one(()) }
     }
 
     /// Reads the head of a file. Returns `None` if the file has no journal.
@@ -150,7 +150,7 @@ impl Head {
         let mut record = Vec::with_capacity(record_len(body));
         record.put_u64_le(self.salt);
         record.put_u64_le(number);
-        record.put_u32_le(body.len().try_into().expect("a body is shorter than a half"));
+        record.put_u32_le(body.len().try_into().expect("a body is shorter than a segment"));
         record.put_u32_le(crc32fast::hash(body));
         record.put_u32_le(crc32fast::hash(&record));
         record.put_slice(body);

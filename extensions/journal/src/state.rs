@@ -73,7 +73,7 @@ impl<C: Changes> State<C> {
     /// Sets the current changes aside for a checkpoint. They end before the commit `next`.
     pub(crate) fn end_segment(&self, next: u64) -> Result<(), Error> {
         let mut memory = self.memory_mut()?;
-        assert!(memory.full.is_none(), "the other half has had its checkpoint");
+        assert!(memory.full.is_none(), "the other segment has had its checkpoint");
         memory.full = Some(Arc::new(FullSegment { changes: take(&mut memory.current), next }));
         Ok(())
     }

@@ -27,7 +27,7 @@ pub(crate) struct Needs {
 }
 
 /// A result of a check that differs from the last one.
-pub(crate) enum Change {
+pub(crate) enum NeedsChange {
     Met,
     Unmet(Status),
     /// A condition has not been met yet, as is normal after each start.
@@ -46,7 +46,7 @@ impl Needs {
         self.lacks_store && !was_lacking
     }
 
-    pub(crate) fn check(&mut self, node: &Node) -> Option<Change> {
+    pub(crate) fn check(&mut self, node: &Node) -> Option<NeedsChange> {
         let was_lacking = self.lacking.take().is_some();
         let result = self.conditions.iter().try_for_each(|name| {
             node.check_need(name).inspect_err(|_| self.lacking = Some(name.clone()))
@@ -54,9 +54,9 @@ impl Needs {
         self.were_met |= result.is_ok() && !self.conditions.is_empty();
 
         match result {
-            Ok(()) if was_lacking => Some(Change::Met),
-            Err(refusal) if !was_lacking && self.were_met => Some(Change::Unmet(refusal)),
-            Err(refusal) if !was_lacking => Some(Change::Starting(refusal)),
+            Ok(()) if was_lacking => Some(NeedsChange::Met),
+            Err(refusal) if !was_lacking && self.were_met => Some(NeedsChange::Unmet(refusal)),
+            Err(refusal) if !was_lacking => Some(NeedsChange::Starting(refusal)),
             _ => None,
         }
     }

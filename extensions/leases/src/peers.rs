@@ -17,12 +17,12 @@ use crate::shared::{ended, lock};
 /// The recent answers of other competitors, which all slots of one name share.
 #[derive(Default)]
 pub(crate) struct Peers {
-    answers: Mutex<BTreeMap<NodeId, Entry>>,
+    answers: Mutex<BTreeMap<NodeId, CachedAnswer>>,
     arrivals: Notify,
 }
 
 /// A peer's answer and the time until which it is used, or `None` while the call is open.
-type Entry = Option<(Result<Candidacy, Status>, Instant)>;
+type CachedAnswer = Option<(Result<Candidacy, Status>, Instant)>;
 
 /// Returns the answer of `peer`, if it is less than half a window old. Otherwise asks the peer, and
 /// wakes the background task of `set` when the call has ended.
@@ -34,7 +34,7 @@ pub(crate) fn poll(set: &Arc<Set>, peer: NodeId) -> Option<Result<Candidacy, Sta
 
     let now = runtime.now().mono;
     let mut answers = lock(&set.peers.answers);
-    let is_fresh = |answer: &Entry| answer.as_ref().is_none_or(|(_, until)| now < *until);
+    let is_fresh = |answer: &CachedAnswer| answer.as_ref().is_none_or(|(_, until)| now < *until);
     if let Some(known) = answers.get(&peer)
         && is_fresh(known)
     {

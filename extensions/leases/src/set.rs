@@ -79,7 +79,7 @@ pub(crate) struct State {
     /// Whether a last checkpoint has found no majority of the store during the node's leave.
     #[cfg(feature = "store")]
     pub(crate) has_saved_locally: bool,
-    /// The troubles that were recently logged as warnings, each with its time.
+    /// The kinds of warning that were recently logged, each with its time.
     pub(crate) warnings: Vec<(Warning, Instant)>,
 }
 

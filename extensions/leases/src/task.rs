@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use crate::hand_over::PendingHandOver;
 use crate::machine::{Answer, Event, LeaseId, Request, Verdict, VoterState};
 use crate::marks::Participation;
-use crate::needs::Change;
+use crate::needs::NeedsChange;
 use crate::peers;
 use crate::readiness::describe;
 use crate::service::{Candidacy, HandedState, Inheritance, Outcome, vote};
@@ -176,11 +176,11 @@ impl Task {
         drop(state);
 
         match change {
-            Change::Met => info!(target: LOG, name, "this node competes for its slots again"),
-            Change::Starting(reason) => {
+            NeedsChange::Met => info!(target: LOG, name, "this node competes for its slots again"),
+            NeedsChange::Starting(reason) => {
                 info!(target: LOG, name, reason = reason.to_string(), "the slots wait");
             }
-            Change::Unmet(error) => {
+            NeedsChange::Unmet(error) => {
                 warn!(target: LOG, name, error = error.to_string(), "this node gives up its slots");
             }
         }

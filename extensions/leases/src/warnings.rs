@@ -43,7 +43,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// Logs `message` about `slot`. A trouble often hits all slots of a node at once, so only the first
+/// Logs `message` about `slot`. A problem often hits all slots of a node at once, so only the first
 /// of each kind in a term is a warning.
 pub(crate) fn warn(set: &Set, slot: u32, kind: Warning, message: impl fmt::Display) {
     let local = set.shared.runtime.id();

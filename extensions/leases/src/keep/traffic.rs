@@ -3,7 +3,7 @@
 //! If all slots saved at once over a thin link, all saves would time out. So each call waits for a
 //! [`CallPermit`], in the order of asking. The rules are:
 //!
-//! 1. Loads and saves each have a [`ConcurrencyLimit`], which limits the calls that run at once.
+//! 1. Loads and saves each have a [`ConcurrencyLimit`] on the calls that run at once.
 //! 2. A call is *urgent* if a caller or a leave waits for it. Urgent calls come first, and exceed
 //!    the limit while the running states are small.
 //! 3. While loads run or wait, only one routine save runs. One may always run.

@@ -8,7 +8,7 @@ use chinwag::monitoring::Gauge;
 use chinwag::{Bytes, NodeId};
 
 use super::entry::{Change, Entry};
-use super::watchers::{Due, Watcher, WatcherId, Watchers};
+use super::watchers::{Due, WatchState, WatcherId, Watchers};
 use crate::mesh::protocol::{Effects, Run, TaskWaker};
 
 #[derive(Default)]
@@ -104,7 +104,7 @@ impl Table {
 
     pub(super) fn watch(&mut self, prefix: &str, waker: TaskWaker) -> WatcherId {
         let present = self.list(prefix).map(|entry| (entry.key, entry.member));
-        let watcher = Watcher::new(waker, present, self.stale.iter().copied());
+        let watcher = WatchState::new(waker, present, self.stale.iter().copied());
         self.watchers.add(prefix.into(), watcher)
     }
 

@@ -12,7 +12,7 @@ use crate::mesh::protocol::{Effects, TaskWaker};
 /// All registry watches of a node, indexed by the key prefix that they watch.
 #[derive(Default)]
 pub(super) struct Watchers {
-    by_prefix: BTreeMap<Arc<str>, BTreeMap<u64, Watcher>>,
+    by_prefix: BTreeMap<Arc<str>, BTreeMap<u64, WatchState>>,
     /// The number of watches for each prefix length. A changed key is looked up once per length, to
     /// find the watches that match it.
     lengths: BTreeMap<usize, usize>,
@@ -29,7 +29,7 @@ pub(super) struct WatcherId {
 /// The changes that one watch has not reported yet. Apart from `last_values`, it stores no values,
 /// so its size is bounded by the entries that exist plus those that the watch has reported.
 #[derive(Default)]
-pub(super) struct Watcher {
+pub(super) struct WatchState {
     waker: TaskWaker,
     /// The entries with an unreported change. The value says whether the watch has reported the
     /// entry before, and so must report its removal.
@@ -54,7 +54,7 @@ pub(super) enum Due {
 }
 
 impl Watchers {
-    pub(super) fn add(&mut self, prefix: Arc<str>, watcher: Watcher) -> WatcherId {
+    pub(super) fn add(&mut self, prefix: Arc<str>, watcher: WatchState) -> WatcherId {
         self.last_number += 1;
         *self.lengths.entry(prefix.len()).or_default() += 1;
         self.by_prefix.entry(prefix.clone()).or_default().insert(self.last_number, watcher);
@@ -132,7 +132,7 @@ impl Watchers {
     }
 }
 
-impl Watcher {
+impl WatchState {
     /// Returns a watcher whose first reports are the `stale` members and the `present` entries.
     pub(super) fn new(
         waker: TaskWaker,

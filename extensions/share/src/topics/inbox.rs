@@ -13,14 +13,14 @@ use crate::mesh::protocol::{Effects, TaskWaker};
 
 /// Consecutive encoded messages with the same publisher, topic and type. `lens` has the length of
 /// each message in `bytes`.
-pub(super) struct Batch {
+pub(super) struct MessageBatch {
     pub(super) from: NodeId,
     pub(super) layout: u64,
     pub(super) lens: Vec<u32>,
     pub(super) bytes: Bytes,
 }
 
-impl Batch {
+impl MessageBatch {
     /// Returns the bytes that the batch counts against a queue's capacity, including overhead.
     fn len(&self) -> usize {
         2 * OVERHEAD_LEN + size_of_val(&self.lens[..]) + self.bytes.len()
@@ -28,7 +28,7 @@ impl Batch {
 }
 
 pub(super) enum Queued {
-    Batch(Arc<Batch>),
+    Batch(Arc<MessageBatch>),
     Gap(NodeId, GapReason),
 }
 
@@ -73,7 +73,7 @@ impl Inbox {
         }
     }
 
-    pub(super) fn push(&mut self, batch: &Arc<Batch>, effects: &mut Effects) {
+    pub(super) fn push(&mut self, batch: &Arc<MessageBatch>, effects: &mut Effects) {
         if batch.layout != self.layout {
             self.push_gap(batch.from, GapReason::OtherLayout, effects);
             return;

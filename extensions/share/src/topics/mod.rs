@@ -29,7 +29,7 @@ use self::outlet::Outlet;
 use self::publisher::Publisher;
 use self::subscribers::{InboxId, Subscribers};
 use self::subscription::Subscription;
-use self::wire::Message;
+use self::wire::Publication;
 use crate::error::{InitError, PublishError, SubscribeError, SyncError};
 use crate::limits::{
     LAG_LEN_DEFAULT, MEMBER_WAIT_MAX, MESSAGE_LEN_MAX, QUEUE_LEN_DEFAULT, TIMEOUT_DEFAULT,
@@ -257,7 +257,7 @@ impl Topics {
         let topic = topic.as_ref();
         let layout = body::fingerprint::<T>();
         let bytes = encode(topic, message)?;
-        self.outlet.publish(Message { topic, layout, bytes: &bytes }).await
+        self.outlet.publish(Publication { topic, layout, bytes: &bytes }).await
     }
 
     /// Queues `message` like [`Topics::publish`], but never waits.
@@ -277,7 +277,7 @@ impl Topics {
         let topic = topic.as_ref();
         let layout = body::fingerprint::<T>();
         let bytes = encode(topic, message)?;
-        self.outlet.publish_now(Message { topic, layout, bytes: &bytes })
+        self.outlet.publish_now(Publication { topic, layout, bytes: &bytes })
     }
 
     /// Returns the publishers whose messages cannot arrive now, sorted by id.

@@ -11,7 +11,7 @@ use futures_lite::future::yield_now;
 use futures_util::future::BoxFuture;
 
 use super::backlog::WhenFull;
-use super::wire::{Message, OVERHEAD_LEN};
+use super::wire::{OVERHEAD_LEN, Publication};
 use super::{Messages, TopicsExtension};
 use crate::error::PublishError;
 use crate::limits::MEMBER_WAIT_MAX;
@@ -63,7 +63,7 @@ impl Outlet {
 
     /// Queues `message` for all subscribers, after ending the streams of those that are more than
     /// `lag_len_max` behind.
-    pub(super) fn publish_now(&self, message: Message<'_>) -> Result<(), PublishError> {
+    pub(super) fn publish_now(&self, message: Publication<'_>) -> Result<(), PublishError> {
         self.mesh.with(|state, effects| {
             loop {
                 let full = match self.push(state, message, WhenFull::Disconnect, effects) {
@@ -86,7 +86,7 @@ impl Outlet {
     /// Queues `message` for all subscribers, and first waits if a send queue is full. The first
     /// call also waits briefly to learn the other members' subscriptions. It is cancel safe: the
     /// message is queued only in the poll that returns `Ok`.
-    pub(super) async fn publish(&self, message: Message<'_>) -> Result<(), PublishError> {
+    pub(super) async fn publish(&self, message: Publication<'_>) -> Result<(), PublishError> {
         if !self.is_introduced.load(Ordering::Relaxed) {
             self.introduce().await;
         }
@@ -129,7 +129,7 @@ impl Outlet {
     fn push(
         &self,
         state: &mut State<Messages>,
-        message: Message<'_>,
+        message: Publication<'_>,
         when_full: WhenFull,
         effects: &mut Effects,
     ) -> Push {
@@ -150,7 +150,7 @@ impl Outlet {
     #[inline(never)]
     fn publish_with_space<'a>(
         &'a self,
-        message: Message<'a>,
+        message: Publication<'a>,
     ) -> BoxFuture<'a, Result<(), PublishError>> {
         Box::pin(async move {
             let number = self.waits.fetch_add(1, Ordering::Relaxed);
@@ -218,7 +218,7 @@ impl WaitingCall<'_> {
     fn poll(
         &mut self,
         state: &mut State<Messages>,
-        message: Message<'_>,
+        message: Publication<'_>,
         effects: &mut Effects,
     ) -> Option<Result<(), PublishError>> {
         self.unregister(state);

@@ -9,7 +9,7 @@ use chinwag::{Bytes, View};
 use super::Messages;
 use super::backlog::{Backlog, SharedRecord, WhenFull};
 use super::waiters::SpaceWaiters;
-use super::wire::{Message, Record, Request};
+use super::wire::{Publication, Record, Request};
 use crate::limits::{BACKLOG_LEN_MAX, TOPIC_LEN_MAX, TOPICS_MAX};
 use crate::mesh::protocol::{Effects, Refusal, Run, Source, TaskWaker};
 
@@ -52,7 +52,7 @@ impl Publisher {
     /// The subscribers whose send queues are full. Nothing is queued then.
     pub(super) fn push(
         &mut self,
-        message: Message<'_>,
+        message: Publication<'_>,
         when_full: WhenFull,
         effects: &mut Effects,
     ) -> Result<(), Vec<Run>> {

@@ -10,9 +10,9 @@ use chinwag::{Bytes, NodeId, View};
 
 use super::Messages;
 use super::absent::Absent;
-use super::inbox::{Batch, Inbox, Terms};
+use super::inbox::{Inbox, MessageBatch, Terms};
 use super::item::GapReason;
-use super::wire::{ALIGN, Added, ArchivedRecord, Message, OVERHEAD_LEN, Request, Update};
+use super::wire::{ALIGN, Added, ArchivedRecord, OVERHEAD_LEN, Publication, Request, Update};
 use crate::error::SubscribeError;
 use crate::limits::TOPICS_MAX;
 use crate::mesh::ANY_VERSION;
@@ -190,7 +190,7 @@ impl Subscribers {
     pub(super) fn deliver_own(
         &mut self,
         from: NodeId,
-        message: Message<'_>,
+        message: Publication<'_>,
         effects: &mut Effects,
     ) {
         let number = self.numbers.get(message.topic);
@@ -198,12 +198,12 @@ impl Subscribers {
 
         let lens = vec![message.len()];
         let bytes = Bytes::copy_from_slice(message.bytes);
-        topic.deliver(Batch { from, layout: message.layout, lens, bytes }, effects);
+        topic.deliver(MessageBatch { from, layout: message.layout, lens, bytes }, effects);
     }
 }
 
 impl Topic {
-    fn deliver(&mut self, batch: Batch, effects: &mut Effects) {
+    fn deliver(&mut self, batch: MessageBatch, effects: &mut Effects) {
         let batch = Arc::new(batch);
         self.inboxes.values_mut().for_each(|inbox| inbox.push(&batch, effects));
     }
@@ -250,7 +250,7 @@ impl Sink<Messages> for Subscribers {
 
                     // Copy the bytes, because a slice would keep the whole chunk in memory.
                     let bytes = Bytes::copy_from_slice(bytes);
-                    topic.deliver(Batch { from: source.id, layout, lens, bytes }, effects);
+                    topic.deliver(MessageBatch { from: source.id, layout, lens, bytes }, effects);
                 }
                 ArchivedRecord::Confirmed { number, published } => {
                     // The publisher may have published to these topics before it confirmed them.

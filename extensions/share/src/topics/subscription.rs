@@ -12,7 +12,7 @@ use chinwag::{Bytes, NodeId, body};
 use futures_lite::Stream;
 
 use super::Messages;
-use super::inbox::{Batch, Queued};
+use super::inbox::{MessageBatch, Queued};
 use super::item::{GapReason, Item};
 use super::subscribers::InboxId;
 use super::wire::ALIGN;
@@ -31,7 +31,7 @@ pub struct Subscription<T> {
 }
 
 struct Reading {
-    batch: Arc<Batch>,
+    batch: Arc<MessageBatch>,
     /// The number of messages already read from the batch. `end` is the byte offset after the last
     /// one.
     count: usize,

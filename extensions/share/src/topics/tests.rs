@@ -43,7 +43,7 @@ impl Pair {
     }
 
     fn publish(&mut self, bytes: &[u8]) {
-        let message = Message { topic: "t", layout: 0, bytes };
+        let message = Publication { topic: "t", layout: 0, bytes };
         self.0.push(message, WhenFull::Wait, &mut self.2).expect("there is space");
     }
 
@@ -73,7 +73,7 @@ fn every_mix_of_lengths_fits_its_chunks() {
             let mut backlog = Backlog::default();
             let mut count = 0;
             for (len, topic) in lens.iter().cycle().zip(topics.iter().cycle()) {
-                let message = Message { topic, layout: 0, bytes: &vec![0; *len] };
+                let message = Publication { topic, layout: 0, bytes: &vec![0; *len] };
                 backlog.push(SharedRecord::new(message.into(), WhenFull::Wait));
                 if backlog.len(WhenFull::Wait) > 140_000 {
                     break;
@@ -100,7 +100,7 @@ fn a_hundred_members_share_one_copy_of_a_burst() {
         source.poll_update(*run, effects).expect("the confirmation");
     }
     for _ in 0..1_000 {
-        let message = Message { topic: "t", layout: 0, bytes: &[7; 1_000] };
+        let message = Publication { topic: "t", layout: 0, bytes: &[7; 1_000] };
         source.push(message, WhenFull::Wait, effects).expect("there is space");
     }
     let mut chunks = Vec::new();

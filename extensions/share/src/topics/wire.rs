@@ -78,7 +78,7 @@ impl Record {
 
     /// Adds `message` to this batch, if it has the same topic and type and the batch still fits
     /// into a chunk. Returns whether it did.
-    pub(super) fn try_append(&mut self, message: Message<'_>) -> bool {
+    pub(super) fn try_append(&mut self, message: Publication<'_>) -> bool {
         self.try_extend(message.topic, message.layout, &[message.len()], message.bytes)
     }
 
@@ -104,21 +104,21 @@ impl Record {
 
 /// An encoded message that is being published, with its topic.
 #[derive(Clone, Copy)]
-pub(super) struct Message<'a> {
+pub(super) struct Publication<'a> {
     pub(super) topic: &'a str,
     /// The fingerprint of the message's type, by which a subscriber detects a type mismatch.
     pub(super) layout: u64,
     pub(super) bytes: &'a [u8],
 }
 
-impl Message<'_> {
+impl Publication<'_> {
     pub(super) fn len(&self) -> u32 {
         u32::try_from(self.bytes.len()).expect("a message has at most MESSAGE_LEN_MAX bytes")
     }
 }
 
-impl From<Message<'_>> for Record {
-    fn from(message: Message<'_>) -> Self {
+impl From<Publication<'_>> for Record {
+    fn from(message: Publication<'_>) -> Self {
         let topic = message.topic.to_owned();
         let layout = message.layout;
         Self::Messages { topic, layout, lens: vec![message.len()], bytes: message.bytes.to_vec() }

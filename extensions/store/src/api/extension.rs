@@ -21,7 +21,7 @@ use crate::sync::exchanger::Exchanger;
 use crate::sync::proposer::Proposer;
 use crate::sync::service::StoreService;
 use crate::sync::shared::Shared;
-use crate::sync::spread::Spread;
+use crate::sync::spread::Spreader;
 use crate::sync::{collector, departure, metrics, upkeep};
 
 /// The builder of a replica. `node.add_extension(StoreExtension::new(storage)).await?` starts the
@@ -223,7 +223,7 @@ impl StoreExtension {
 
         let Self { storage, config } = self;
         let replica = Arc::new(Replica::open(node, storage, config).await?);
-        let (spread, wakeups) = Spread::new(config.timeout);
+        let (spread, wakeups) = Spreader::new(config.timeout);
         let shared = Arc::new(Shared::new(replica.clone(), Arc::new(spread), node.now().mono));
         let watch = node.watch();
 

@@ -36,7 +36,7 @@ use futures_util::FutureExt as _;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::disk::queue::{CallerGuard, Entered, Permit};
-use super::documents::batch::Batch;
+use super::documents::batch::WriteBatch;
 use super::documents::storing::{Storing, room_for};
 use super::error::{LimitError, WriteError};
 use super::wire::{Freshness, RawFreshness, ReplicateReply};
@@ -65,13 +65,13 @@ pub(crate) enum WriteOutcome<T> {
     Stored(T),
     /// The local clock seems wrong, so the batch has got no versions. The caller may try again with
     /// fresh readings of the peers' clocks, because the old readings may be at fault.
-    WrongClock(Batch),
+    WrongClock(WriteBatch),
 }
 
 /// The replica that has sent some documents, with its sequence number and its summary from before
 /// it read them.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sender {
+pub(crate) struct SendingReplica {
     pub(crate) id: NodeId,
     pub(crate) freshness: Freshness,
     pub(crate) summary: ReplicaSummary,
@@ -86,7 +86,7 @@ impl Replica {
     pub(crate) async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         name: &str,
-        batch: Batch,
+        batch: WriteBatch,
         caller: &mut CallerGuard<'_>,
         on_stored: impl FnOnce(&[(Key, Document)]) -> T + Send + 'static,
     ) -> Result<WriteOutcome<(LocalWrite, T)>, WriteError> {
@@ -94,7 +94,7 @@ impl Replica {
         let replica = self.clone();
         let keyspace = name.to_owned();
 
-        let write = move |batch: Batch, mut permit: Permit| async move {
+        let write = move |batch: WriteBatch, mut permit: Permit| async move {
             let kept = match replica.version_and_store(&keyspace, batch, &mut permit).await? {
                 WriteOutcome::Stored(kept) => kept,
                 WriteOutcome::WrongClock(batch) => return Ok(WriteOutcome::WrongClock(batch)),
@@ -130,7 +130,7 @@ impl Replica {
     async fn version_and_store(
         &self,
         keyspace: &str,
-        batch: Batch,
+        batch: WriteBatch,
         permit: &mut Permit,
     ) -> Result<WriteOutcome<LocalWrite>, WriteError> {
         // This replica may be the only one with the write, so purges must wait for it from now on.
@@ -177,7 +177,7 @@ impl Replica {
     /// if the caller stops waiting.
     pub(crate) async fn store_from_peer(
         self: &Arc<Self>,
-        sender: Sender,
+        sender: SendingReplica,
         keyspace: &str,
         documents: Vec<(Key, Document)>,
     ) -> Result<ReplicateReply, Failure> {
@@ -194,7 +194,7 @@ impl Replica {
     /// Saves the session of a sender whose documents arrive before its list of participants.
     /// Otherwise this replica could confirm a purge of these keys that does not wait for the sender
     /// (PROTOCOL.md §6.10.2).
-    async fn save_session_of(&self, sender: &Sender) -> Result<(), Failure> {
+    async fn save_session_of(&self, sender: &SendingReplica) -> Result<(), Failure> {
         let participant = sender.summary.replica_id(sender.id);
         let session = sender.summary.session;
         if session > self.standing.state().participants().record(participant).session {
@@ -209,7 +209,7 @@ impl Replica {
     /// message is stale.
     async fn screen_and_store(
         &self,
-        sender: Sender,
+        sender: SendingReplica,
         keyspace: &str,
         mut documents: Vec<(Key, Document)>,
     ) -> Result<ReplicateReply, StorageError> {
@@ -294,7 +294,7 @@ impl Replica {
 fn could_revive(
     (key, document): &(Key, Document),
     watermark: Timestamp,
-    sender: &Sender,
+    sender: &SendingReplica,
     state: &SavedState,
     storing: &Storing<'_>,
 ) -> bool {

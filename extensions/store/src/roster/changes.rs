@@ -30,7 +30,7 @@ use chinwag::protocol::time::WallTime;
 
 use super::participants::SESSION_BEFORE;
 use super::replica_set::{LivePeer, ReplicaSet};
-use super::{Lineage, Roster, RosterChange, Voter, is_majority};
+use super::{Lineage, Roster, RosterChange, VoterEntry, is_majority};
 use crate::model::limits::ROSTER_MAX;
 
 /// Whether the local replica plans to stay a voter, or which step of departure it has reached.
@@ -272,8 +272,11 @@ impl ReplicaSet<'_> {
     }
 
     /// Returns the entry that the local replica should have in a roster.
-    pub(super) fn own_voter(&self) -> Voter {
-        Voter { storage: self.state.agreement.storage, data_center: Some(self.data_center.into()) }
+    pub(super) fn own_voter(&self) -> VoterEntry {
+        VoterEntry {
+            storage: self.state.agreement.storage,
+            data_center: Some(self.data_center.into()),
+        }
     }
 
     /// Returns the other live replicas in `roster` that have begun no write session, and so are not
@@ -330,7 +333,7 @@ impl ReplicaSet<'_> {
 
     /// Returns the voters of a new store: the live peers and then the local replica, as far as they
     /// fit into a roster.
-    fn founding_voters(&self) -> BTreeMap<NodeId, Voter> {
+    fn founding_voters(&self) -> BTreeMap<NodeId, VoterEntry> {
         let others = self.peers.iter().map(|peer| (peer.id, peer.voter()));
         let own = (self.state.me, self.own_voter());
         others.chain([own]).take(ROSTER_MAX).collect()

@@ -1,5 +1,5 @@
-//! [`Group`]: how many answers a consistency level needs, and from which replicas (PROTOCOL.md
-//! §6.3.8).
+//! [`AnswerGroup`]: how many answers a consistency level needs, and from which replicas
+//! (PROTOCOL.md §6.3.8).
 //!
 //! A, B and C are the voters, and C is cut off. If only live voters counted, C would take itself
 //! for a majority of one. It would write `k` at `Quorum`, and a `Quorum` read on A would miss `k`.
@@ -29,7 +29,7 @@ use super::replica_set::ReplicaSet;
 /// A set of replicas (all, or one data centre's) with the number of answers that a consistency
 /// level needs from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Group {
+pub(crate) struct AnswerGroup {
     /// The number of replicas, besides the local one, that must answer.
     pub(crate) needed: usize,
     /// The other live replicas whose answers would count.
@@ -38,7 +38,7 @@ pub(crate) struct Group {
     pub(crate) joining: Vec<NodeId>,
 }
 
-impl Group {
+impl AnswerGroup {
     pub(crate) const fn new(needed: usize, live: Vec<NodeId>) -> Self {
         Self { needed, live, joining: Vec::new() }
     }
@@ -77,7 +77,7 @@ impl CountRule {
 impl ReplicaSet<'_> {
     /// Returns the groups of replicas that must answer for `level`. Without a roster, `All` and the
     /// quorum levels get a group that cannot be satisfied.
-    pub(crate) fn groups(&self, level: Consistency) -> Vec<Group> {
+    pub(crate) fn groups(&self, level: Consistency) -> Vec<AnswerGroup> {
         match level {
             Consistency::None => Vec::new(),
             Consistency::One => vec![self.any_peers(1)],
@@ -92,7 +92,7 @@ impl ReplicaSet<'_> {
             Consistency::LocalQuorum => vec![self.local_majority()],
             // A stranded data centre has lost its last voter, but was not given up. It still
             // counts, and has no voter that could answer.
-            Consistency::EachQuorum if self.has_stranded_dc() => vec![Group::unreachable(1)],
+            Consistency::EachQuorum if self.has_stranded_dc() => vec![AnswerGroup::unreachable(1)],
             Consistency::EachQuorum => self.majority_of_each_dc(),
         }
     }
@@ -116,24 +116,28 @@ impl ReplicaSet<'_> {
     }
 
     /// Returns the group that needs the answers of `needed` peers, voters or not.
-    fn any_peers(&self, needed: usize) -> Group {
-        Group::new(needed, self.peers.iter().map(|peer| peer.id).collect())
+    fn any_peers(&self, needed: usize) -> AnswerGroup {
+        AnswerGroup::new(needed, self.peers.iter().map(|peer| peer.id).collect())
     }
 
     /// Returns the group for `All` or a quorum `level` while no roster exists. It cannot be
     /// satisfied. Its size is an estimate, which the caller's error shows.
-    fn group_without_roster(&self, level: Consistency) -> Group {
+    fn group_without_roster(&self, level: Consistency) -> AnswerGroup {
         let known = 1 + self.peers.len() + self.missing().len();
         let total = known.max(self.config.counted_min());
 
         let counted = if level == Consistency::All { total - 1 } else { total / 2 };
         let needed = counted.max(self.founders_min().saturating_sub(1)).max(1);
-        if self.peers.len() < needed { self.any_peers(needed) } else { Group::unreachable(needed) }
+        if self.peers.len() < needed {
+            self.any_peers(needed)
+        } else {
+            AnswerGroup::unreachable(needed)
+        }
     }
 
     /// Returns the group for `All`: every peer, every voter that has not left, and at least one
     /// voter. If one of these is not live, the group needs more answers than it can get.
-    fn all_replicas(&self) -> Group {
+    fn all_replicas(&self) -> AnswerGroup {
         let silent_voters = self.missing().into_iter().filter(|id| !self.has_left(*id)).count();
         let lacks_any_voter = self.voting().is_empty();
         let absent = silent_voters.max(usize::from(lacks_any_voter));
@@ -145,24 +149,28 @@ impl ReplicaSet<'_> {
     /// Returns the group that a read at a quorum `level` asks besides the voters: the replicas
     /// `merging`, which come from a store that has lost a merge and do not vote yet (PROTOCOL.md
     /// §6.10.5). Any of them may have the latest write, so all must answer.
-    pub(crate) fn merge_group(&self, level: Consistency, merging: &BTreeSet<NodeId>) -> Group {
+    pub(crate) fn merge_group(
+        &self,
+        level: Consistency,
+        merging: &BTreeSet<NodeId>,
+    ) -> AnswerGroup {
         let stays_local = level == Consistency::LocalQuorum && !self.has_lone_local_voter();
         let peers = merging.iter().filter_map(|id| self.peer(*id));
         let asked = peers.filter(|peer| !stays_local || peer.data_center == self.data_center);
 
         let live: Vec<NodeId> = asked.map(|peer| peer.id).collect();
-        Group::new(live.len(), live)
+        AnswerGroup::new(live.len(), live)
     }
 
     /// Returns the group for `Quorum`: a majority of all voters, live or not.
-    fn overall_majority(&self) -> Group {
+    fn overall_majority(&self) -> AnswerGroup {
         let size = self.roster().size() + self.unlisted_replicas();
         self.majority(size, |_| true)
     }
 
     /// Returns the group for `LocalQuorum`: a majority of the local data centre. A voter with an
     /// unknown data centre counts as local, and so do the unlisted replicas.
-    fn local_majority(&self) -> Group {
+    fn local_majority(&self) -> AnswerGroup {
         self.majority(self.local_size(), |id| self.may_be_local(id))
     }
 
@@ -181,7 +189,7 @@ impl ReplicaSet<'_> {
     /// Returns the groups for a majority of all voters that includes the lone local one. That voter
     /// is required because it may hold the only copies of `LocalQuorum` writes from a time when its
     /// data centre had more voters.
-    fn lone_voter_and_others(&self) -> Vec<Group> {
+    fn lone_voter_and_others(&self) -> Vec<AnswerGroup> {
         let local = self.local_majority();
 
         let mut others = self.overall_majority();
@@ -193,7 +201,7 @@ impl ReplicaSet<'_> {
 
     /// Returns the groups for `EachQuorum`: a majority of each data centre, the local one first.
     /// The voters with an unknown data centre form a group of their own.
-    fn majority_of_each_dc(&self) -> Vec<Group> {
+    fn majority_of_each_dc(&self) -> Vec<AnswerGroup> {
         let voters = self.roster().voters();
         let mut sizes = BTreeMap::new();
         for voter in voters.values() {
@@ -216,7 +224,7 @@ impl ReplicaSet<'_> {
 
     /// Returns the group that needs a majority of `size` voters. `is_among` selects the voters that
     /// belong to it. The local replica's own vote is subtracted if it is one of them.
-    fn majority(&self, size: usize, is_among: impl Fn(NodeId) -> bool) -> Group {
+    fn majority(&self, size: usize, is_among: impl Fn(NodeId) -> bool) -> AnswerGroup {
         let own_vote = usize::from(self.state.is_voting() && is_among(self.state.me));
         let needed = size / 2 + 1 - own_vote;
 
@@ -225,7 +233,7 @@ impl ReplicaSet<'_> {
         let peers = self.peers.iter().map(|peer| peer.id);
         let joining = peers.filter(|id| self.is_about_to_vote(*id) && is_among(*id)).collect();
 
-        Group { needed, live, joining }
+        AnswerGroup { needed, live, joining }
     }
 
     /// Returns whether the peer `id` is live and in the roster, but still joining.

@@ -33,7 +33,7 @@ use super::participants::{SESSION_BEFORE, SessionRecord};
 use super::registry::PurgeRegistry;
 use super::replica_set::ReplicaSet;
 use super::state::SavedState;
-use super::{Lineage, Roster, Voter};
+use super::{Lineage, Roster, VoterEntry};
 use crate::model::limits::ROSTER_MAX;
 
 impl SavedState {
@@ -154,7 +154,7 @@ impl ReplicaSet<'_> {
         // soon as a majority is live.
         for id in self.absent_members() {
             if !self.state.ledger.get(id).is_lost {
-                voters.insert(id, Voter::default());
+                voters.insert(id, VoterEntry::default());
             }
         }
 

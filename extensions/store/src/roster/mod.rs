@@ -60,7 +60,7 @@ use raw::{Invalid, RawCounter};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Roster {
     id: RosterId,
-    voters: BTreeMap<NodeId, Voter>,
+    voters: BTreeMap<NodeId, VoterEntry>,
 }
 
 /// The identity of a roster, ordered by its fields. A roster with a greater id replaces one with a
@@ -104,14 +104,14 @@ impl StorageId {
 
 /// A replica's entry in a roster: its storage id and its data centre.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Voter {
+pub(crate) struct VoterEntry {
     pub(crate) storage: StorageId,
     /// The voter's data centre. `None` for a replica of release 0.1.1 or 0.1.2 that was absent when
     /// the first roster was created.
     pub(crate) data_center: Option<Arc<str>>,
 }
 
-impl Voter {
+impl VoterEntry {
     /// Returns the hash of the voter's data centre, or [`DataCenterId::UNKNOWN`].
     pub(crate) fn dc(&self) -> DataCenterId {
         let Some(name) = &self.data_center else { return DataCenterId::UNKNOWN };
@@ -131,14 +131,14 @@ impl DataCenterId {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RosterChange {
     /// Adds a voter, or corrects its data centre.
-    Add(NodeId, Voter),
+    Add(NodeId, VoterEntry),
     Remove(NodeId),
 }
 
 impl Roster {
     /// Creates a roster. Its id includes a hash of the voters, so that two different rosters with
     /// the same number and lineage still have an order.
-    pub(crate) fn new(number: u64, lineage: Lineage, voters: BTreeMap<NodeId, Voter>) -> Self {
+    pub(crate) fn new(number: u64, lineage: Lineage, voters: BTreeMap<NodeId, VoterEntry>) -> Self {
         let mut digest = 0;
         for (id, voter) in &voters {
             for field in [id.get(), voter.storage.0, voter.dc().0] {
@@ -162,7 +162,7 @@ impl Roster {
         self.id.lineage == Lineage::UPGRADED
     }
 
-    pub(crate) const fn voters(&self) -> &BTreeMap<NodeId, Voter> {
+    pub(crate) const fn voters(&self) -> &BTreeMap<NodeId, VoterEntry> {
         &self.voters
     }
 
@@ -222,7 +222,7 @@ impl Roster {
 
     /// Returns the roster in serialized form.
     pub(crate) fn to_raw(&self) -> RawRoster {
-        let voter = |(id, voter): (&NodeId, &Voter)| {
+        let voter = |(id, voter): (&NodeId, &VoterEntry)| {
             (id.get(), voter.storage.0, voter.data_center.as_deref().map(str::to_owned))
         };
 
@@ -279,7 +279,7 @@ impl ArchivedRawRoster {
             }
 
             let storage = StorageId(voter.1.to_native());
-            voters.insert(NodeId::new(voter.0.to_native()), Voter { storage, data_center });
+            voters.insert(NodeId::new(voter.0.to_native()), VoterEntry { storage, data_center });
         }
         Ok(Roster::new(number, Lineage(self.lineage.to_native()), voters))
     }

@@ -27,7 +27,7 @@ use super::participants::{
 };
 use super::state::SavedState;
 use super::summary::ReplicaSummary;
-use super::{DataCenterId, Voter};
+use super::{DataCenterId, VoterEntry};
 use crate::model::document::Version;
 use crate::model::limits::GENERATION_MAX;
 
@@ -172,7 +172,7 @@ impl SavedState {
     pub(super) fn promotion(&self, id: NodeId, session: u64) -> Promotion {
         let roster = self.roster().id();
         let voter = self.roster().voters().get(&id);
-        let dc = voter.map_or(DataCenterId::UNKNOWN, Voter::dc);
+        let dc = voter.map_or(DataCenterId::UNKNOWN, VoterEntry::dc);
         Promotion { session, roster: roster.number, lineage: roster.lineage, dc }
     }
 

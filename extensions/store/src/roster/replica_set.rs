@@ -33,7 +33,7 @@ use super::ledger::PeerLedger;
 use super::participants::ReplicaId;
 use super::state::SavedState;
 use super::summary::ReplicaSummary;
-use super::{Roster, Voter};
+use super::{Roster, VoterEntry};
 use crate::model::config::StoreConfig;
 
 /// A read-only snapshot of a replica's saved state and of the other live replicas.
@@ -127,9 +127,9 @@ impl LivePeer<'_> {
     }
 
     /// Builds the roster entry for this peer. The storage id is 0 if the peer has reported none.
-    pub(super) fn voter(&self) -> Voter {
+    pub(super) fn voter(&self) -> VoterEntry {
         let storage = self.summary().map(|summary| summary.storage).unwrap_or_default();
-        Voter { storage, data_center: Some(self.data_center.into()) }
+        VoterEntry { storage, data_center: Some(self.data_center.into()) }
     }
 }
 

@@ -31,8 +31,8 @@ fn dc(number: u64) -> &'static str {
     ["near", "far", "farther"][usize::from(number >= 10) + usize::from(number >= 20)]
 }
 
-fn voter(number: u64) -> Voter {
-    Voter { storage: StorageId(100 + number), data_center: Some(dc(number).into()) }
+fn voter(number: u64) -> VoterEntry {
+    VoterEntry { storage: StorageId(100 + number), data_center: Some(dc(number).into()) }
 }
 
 fn roster(number: u64, lineage: Lineage, voters: &[u64]) -> Roster {

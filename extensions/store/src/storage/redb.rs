@@ -52,9 +52,9 @@ use writer::{Job, Write};
 /// holds the inner tree nodes of a few million keys. redb's own default of 1 GiB is too much for a
 /// library to take.
 pub const CACHE_LEN_DEFAULT: usize = 64 << 20;
-/// The bytes in each half of a new file's journal. The more writes a checkpoint saves, the more of
-/// them share a page of redb.
-const HALF_LEN: u32 = 4 << 20;
+/// The bytes in each segment of a new file's journal. The more writes a checkpoint saves, the more
+/// of them share a page of redb.
+const SEGMENT_LEN: u32 = 4 << 20;
 /// The capacity of the writer thread's queue, in writes. Further callers wait for space, so the
 /// memory of pending writes is bounded by the callers' own batches.
 const JOBS_MAX: usize = 256;
@@ -120,7 +120,7 @@ impl RedbStorage {
     /// As [`RedbStorage::open`].
     pub async fn open_with(path: impl Into<PathBuf>, cache_len: usize) -> Result<Self, RedbError> {
         check_real_files_allowed("RedbStorage::open_simulated")?;
-        Self::open_on_thread(path.into(), cache_len, Head::random(HALF_LEN)).await
+        Self::open_on_thread(path.into(), cache_len, Head::random(SEGMENT_LEN)).await
     }
 
     #[inline(never)]

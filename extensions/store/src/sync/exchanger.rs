@@ -15,7 +15,7 @@
 //! - It is *requested*, and begins after a short random delay. This task requests one with every
 //!   replica at the start. When a peer joins, returns or changes its advertisement, about two of
 //!   the ready replicas request one, and all that are not ready. Other modules request theirs
-//!   through `Spread`.
+//!   through `Spreader`.
 //!
 //! An exchange that is merely unfinished is requested again at once. After any other failure the
 //! peer gets a pause (see `setbacks`), and the exchange is repeated only if it is requested again

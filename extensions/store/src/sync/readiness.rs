@@ -1,5 +1,5 @@
-//! [`Readiness`]: tracks the voters with which a replica has compared itself, to decide when it may
-//! vote and when it is ready (PROTOCOL.md §6.3.10, §6.4.7, §6.8.3, §6.8.5).
+//! [`ReadinessTracker`]: tracks the voters with which a replica has compared itself, to decide when
+//! it may vote and when it is ready (PROTOCOL.md §6.3.10, §6.4.7, §6.8.3, §6.8.5).
 //!
 //! Suppose that A is the only voter, and holds the key `k`. B and C start empty, and are added to
 //! the roster. If they voted at once, they would form a majority that lacks `k`. A replica that was
@@ -36,7 +36,7 @@ use crate::roster::RosterId;
 use crate::roster::replica_set::ReplicaSet;
 use crate::roster::state::SavedState;
 
-pub(crate) struct Readiness {
+pub(crate) struct ReadinessTracker {
     replica: Arc<Replica>,
     discovery: Arc<StoreDiscovery>,
     evidence: Mutex<Evidence>,
@@ -47,7 +47,7 @@ pub(crate) struct Readiness {
     has_copied: AtomicBool,
 }
 
-impl Readiness {
+impl ReadinessTracker {
     pub(crate) fn new(replica: Arc<Replica>, discovery: Arc<StoreDiscovery>) -> Self {
         Self {
             replica,

@@ -10,15 +10,15 @@
 //! joining replicas of the losing one.) `All` also counts joining replicas with that roster. `One`
 //! to `Three` only ask for copies, so every answer counts for them.
 //!
-//! Each attempt at a read or write has a `Plan`, which fixes the roster, the number of answers and
-//! the order of the replicas. The order follows the node's selector or the distance. A write at
-//! `One` to `Three` or `Quorum` has a replica of another data centre among the first. Suspects come
-//! after the others, and replicas that are about to vote come last.
+//! Each attempt at a read or write has an `AccessPlan`, which fixes the roster, the number of
+//! answers and the order of the replicas. The order follows the node's selector or the distance. A
+//! write at `One` to `Three` or `Quorum` has a replica of another data centre among the first.
+//! Suspects come after the others, and replicas that are about to vote come last.
 //!
-//! Each answer has a *summary*, a header with its sender's roster and phase, which `Plan::check`
-//! tests. If the rosters differ, both sides adopt the newer one. The attempt ends early when an
-//! answer does not count, or when the plan is *void* because the local roster has changed. The
-//! caller then makes a new plan.
+//! Each answer has a *summary*, a header with its sender's roster and phase, which
+//! `AccessPlan::check` tests. If the rosters differ, both sides adopt the newer one. The attempt
+//! ends early when an answer does not count, or when the plan is *void* because the local roster
+//! has changed. The caller then makes a new plan.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ use crate::model::lock;
 use crate::replica::error::TooFew;
 use crate::replica::members::is_replica;
 use crate::replica::{Failure, Replica};
-use crate::roster::count::{CountRule, Group};
+use crate::roster::count::{AnswerGroup, CountRule};
 use crate::roster::replica_set::ReplicaSet;
 use crate::roster::state::SavedState;
 use crate::roster::summary::ReplicaSummary;
@@ -57,7 +57,7 @@ pub(crate) enum Access {
 
 /// The plan for one attempt at a read or write: which replicas to ask, and which answers count.
 #[derive(Clone)]
-pub(crate) struct Plan {
+pub(crate) struct AccessPlan {
     pub(crate) quota: Quota,
     pub(crate) counted: CountRule,
     /// The state of the local replica when the plan was made.
@@ -76,7 +76,7 @@ pub(crate) struct Plan {
     alive_count: usize,
 }
 
-impl Plan {
+impl AccessPlan {
     /// Returns the waits of a write of `len` bytes whose local copy has taken `local_time`.
     ///
     /// The wait for a remote replica is computed from its round trip, and not from recent response
@@ -342,11 +342,11 @@ impl ReplicaPicker {
         node: &Node,
         level: Consistency,
         access: Access,
-    ) -> Result<Plan, SelectError> {
+    ) -> Result<AccessPlan, SelectError> {
         let state = replica.standing.state();
         let view = node.members().version();
         let local = |state| {
-            Ok(Plan {
+            Ok(AccessPlan {
                 quota: Quota::default(),
                 counted: CountRule::Copies,
                 state,
@@ -418,12 +418,17 @@ impl ReplicaPicker {
 
         let needs = groups.iter().map(|group| group.needed).collect();
         let quota = Quota { needs, order, backs_up_everywhere: !remote.is_empty() };
-        Ok(Plan { quota, counted, state, merging, view, joining, remote, alive_count })
+        Ok(AccessPlan { quota, counted, state, merging, view, joining, remote, alive_count })
     }
 
     /// Returns the replicas of `groups` in the order in which they are asked, each with the index
     /// of its group.
-    fn order(&self, node: &Node, level: Consistency, groups: &[Group]) -> Vec<(NodeId, usize)> {
+    fn order(
+        &self,
+        node: &Node,
+        level: Consistency,
+        groups: &[AnswerGroup],
+    ) -> Vec<(NodeId, usize)> {
         let voter_of = |id| {
             let group = groups.iter().position(|group| group.live.contains(&id))?;
             Some((id, group))

@@ -42,7 +42,7 @@ use crate::replica::wire::{
     RawFreshness, Read, ReadReply, ReceiptsReply, Replicate, ReplicateReply, Roots, RootsReply,
     Scan, Scanned,
 };
-use crate::replica::writing::Sender;
+use crate::replica::writing::SendingReplica;
 use crate::replica::{Failure, Replica};
 use crate::roster::ledger::WATERMARK_MIN;
 use crate::roster::ledger::{self, RawLedger};
@@ -131,10 +131,14 @@ impl StoreService {
         Ok(ledger)
     }
 
-    fn sender(&self, cx: &Context, freshness: &ArchivedRawFreshness) -> Result<Sender, Status> {
+    fn sender(
+        &self,
+        cx: &Context,
+        freshness: &ArchivedRawFreshness,
+    ) -> Result<SendingReplica, Status> {
         let freshness = self.replica.checked(freshness.check())?;
         let summary = self.replica.checked(ReplicaSummary::of(cx.headers()))?;
-        Ok(Sender { id: cx.caller().id, freshness, summary })
+        Ok(SendingReplica { id: cx.caller().id, freshness, summary })
     }
 }
 
@@ -391,7 +395,11 @@ impl Handler<Confirm> for StoreService {
 impl StoreService {
     /// Confirms a purge by raising the GC watermark to `purge_stamp`, the greatest stamp of its
     /// tombstones, and returns whether it did (PROTOCOL.md §6.5.3).
-    async fn confirm(&self, coordinator: Sender, purge_stamp: Timestamp) -> Result<bool, Failure> {
+    async fn confirm(
+        &self,
+        coordinator: SendingReplica,
+        purge_stamp: Timestamp,
+    ) -> Result<bool, Failure> {
         // A coordinator that does not vote in the local roster may overlook a participant.
         if !coordinator.summary.counts_in(self.replica.standing.state().roster(), coordinator.id) {
             return Ok(false);

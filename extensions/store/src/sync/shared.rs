@@ -26,10 +26,10 @@ use super::cuts::Cuts;
 use super::discovery::StoreDiscovery;
 use super::exchange::Walk;
 use super::gather::HedgeDelay;
-use super::readiness::Readiness;
-use super::selection::{Access, Plan, ReplicaPicker};
+use super::readiness::ReadinessTracker;
+use super::selection::{Access, AccessPlan, ReplicaPicker};
 use super::setbacks::Setbacks;
-use super::spread::Spread;
+use super::spread::Spreader;
 use crate::model::config::StoreConfig;
 use crate::model::lock;
 use crate::replica::error::ReadError;
@@ -45,14 +45,14 @@ pub(crate) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// The state shared by a store's handles and background tasks.
 pub(crate) struct Shared {
     pub(crate) replica: Arc<Replica>,
-    pub(crate) spread: Arc<Spread>,
+    pub(crate) spread: Arc<Spreader>,
     pub(crate) config: StoreConfig,
     pub(crate) selection: ReplicaPicker,
     /// The response times of reads, which set the delay before a backup request.
     pub(crate) read_hedge_delay: HedgeDelay,
     /// Writes have their own response times, because they may ask farther replicas than reads.
     pub(crate) write_hedge_delay: HedgeDelay,
-    pub(crate) readiness: Readiness,
+    pub(crate) readiness: ReadinessTracker,
     /// The resume point of each peer's interrupted exchange.
     pub(crate) walks: Mutex<BTreeMap<NodeId, Walk>>,
     /// The failed exchanges. No other lock is taken while this one is held.
@@ -78,11 +78,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(replica: Arc<Replica>, spread: Arc<Spread>, started: Instant) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>, spread: Arc<Spreader>, started: Instant) -> Self {
         let config = replica.config;
         let discovery = Arc::new(StoreDiscovery::new(replica.clone(), started + config.timeout));
         Self {
-            readiness: Readiness::new(replica.clone(), discovery.clone()),
+            readiness: ReadinessTracker::new(replica.clone(), discovery.clone()),
             clock_refresh: Arc::new(ClockRefresh::new(replica.clone())),
             replica,
             spread,
@@ -158,7 +158,7 @@ impl Shared {
         node: &Node,
         (level, access): (Consistency, Access),
         mut until: Instant,
-    ) -> Result<Plan, SelectError> {
+    ) -> Result<AccessPlan, SelectError> {
         let replica = &self.replica;
         let counts = CountRule::of(level) != CountRule::Copies;
 

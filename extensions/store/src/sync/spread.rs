@@ -1,4 +1,4 @@
-//! [`Spread`]: background replication of writes to the replicas that the writer does not wait for
+//! [`Spreader`]: background replication of writes to the replicas that the writer does not wait for
 //! (PROTOCOL.md §6.3.3).
 //!
 //! Suppose that A writes the key `k` at `Quorum`, and B confirms. The write has succeeded, but C
@@ -14,8 +14,8 @@
 //! it waits is sent once. Keys that do not fit are shed, and so is the whole queue when a batch
 //! fails.
 //!
-//! `Spread` also holds the set of requested exchanges, which any module may add to and `exchanger`
-//! serves.
+//! `Spreader` also holds the set of requested exchanges, which any module may add to and
+//! `exchanger` serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -43,7 +43,7 @@ const BATCH_MIN: usize = 128;
 
 /// The background replication state: a queue of keys to send to each peer, and the peers with which
 /// an exchange (a full comparison) is requested.
-pub(crate) struct Spread {
+pub(crate) struct Spreader {
     queues: Mutex<BTreeMap<NodeId, SendQueue>>,
     /// No other lock is taken while this one is held.
     misses: Mutex<Misses>,
@@ -65,7 +65,7 @@ struct DuePeers {
 /// sending. A queue exists only while a task drains it.
 type SendQueue = BTreeSet<(Arc<str>, Key)>;
 
-impl Spread {
+impl Spreader {
     pub(crate) fn new(timeout: Duration) -> (Self, Receiver<()>) {
         let (task_waker, wakeups) = async_channel::bounded(1);
         let spread = Self {
@@ -269,7 +269,7 @@ mod tests {
     /// (PROTOCOL.md §6.4.3).
     #[test]
     fn those_that_are_due_take_turns() {
-        let (spread, _wakeups) = Spread::new(Duration::ZERO);
+        let (spread, _wakeups) = Spreader::new(Duration::ZERO);
         let peers = [1, 2, 3].map(NodeId::new);
         peers.iter().for_each(|peer| spread.request_exchange(*peer));
         let next = || {

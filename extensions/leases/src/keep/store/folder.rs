@@ -29,7 +29,7 @@ pub(super) struct Folder<'a> {
 }
 
 /// A head or a part in a [`Folder`].
-pub(super) struct Entry {
+pub(super) struct FolderEntry {
     key: Key,
     pub(super) token: u64,
     /// The number of the save of a part, or `None` for a head.
@@ -95,7 +95,7 @@ impl<'a> Folder<'a> {
 
         let entries = self.list_locally().await?;
         let is_spare =
-            |it: &&Entry| it.token == token && it.number.is_some() && it.number != needed;
+            |it: &&FolderEntry| it.token == token && it.number.is_some() && it.number != needed;
         let spare = Vec::from_iter(entries.iter().filter(is_spare));
         if spare.is_empty() {
             return Ok(());
@@ -109,7 +109,7 @@ impl<'a> Folder<'a> {
         Ok(self.delete(&spare).await?)
     }
 
-    pub(super) async fn delete(&self, entries: &[&Entry]) -> Result<(), WriteError> {
+    pub(super) async fn delete(&self, entries: &[&FolderEntry]) -> Result<(), WriteError> {
         for batch in entries.chunks(BATCH_MAX) {
             let keys = Vec::from_iter(batch.iter().map(|entry| entry.key.clone()));
             self.keyspace.delete_many(keys, Consistency::Quorum).await?;
@@ -170,7 +170,7 @@ impl<'a> Folder<'a> {
     }
 
     /// Returns the heads and parts that the local replica has.
-    pub(super) async fn list_locally(&self) -> Result<Vec<Entry>, ReadError> {
+    pub(super) async fn list_locally(&self) -> Result<Vec<FolderEntry>, ReadError> {
         let (mut start, end) = Key::prefix_range(&self.prefix);
         let mut entries = Vec::new();
         loop {
@@ -191,16 +191,16 @@ impl<'a> Folder<'a> {
         format!("{}{token}/{number}/{index}", self.prefix)
     }
 
-    fn parse(&self, key: Key) -> Option<Entry> {
+    fn parse(&self, key: Key) -> Option<FolderEntry> {
         let text = str::from_utf8(key.as_bytes()).ok()?;
         let mut fields = text.strip_prefix(&self.prefix)?.split('/').map(str::parse);
         let token = fields.next()?.ok()?;
         let number = fields.next().transpose().ok()?;
-        Some(Entry { key, token, number })
+        Some(FolderEntry { key, token, number })
     }
 }
 
-impl Entry {
+impl FolderEntry {
     /// Returns whether this belongs to a save before the save `number` of the lease with `token`.
     pub(super) fn is_older_than(&self, token: u64, number: u64) -> bool {
         match self.number {

@@ -22,7 +22,7 @@ use crate::model::key::Key;
 use crate::model::limits::{BATCH_LEN_MAX, BATCH_MAX, KEY_LEN_MAX};
 use crate::model::lock;
 use crate::replica::Failure;
-use crate::replica::documents::batch::{Batch, Callers};
+use crate::replica::documents::batch::{Callers, WriteBatch};
 use crate::replica::error::{ReadError, WriteError};
 
 /// The most operations in a group.
@@ -140,7 +140,7 @@ impl Keyspace {
     ) -> Vec<Result<Written, WriteError>> {
         let (values, callers) = all.into_iter().unzip();
         let callers = Callers::Each(callers);
-        let batch = Batch { values, callers, keyspaces_max: self.keyspaces_max };
+        let batch = WriteBatch { values, callers, keyspaces_max: self.keyspaces_max };
         self.write_each(batch, level).await.unwrap_or_default()
     }
 

@@ -23,7 +23,7 @@ use crate::replica::wire::{self, List};
 use crate::roster::summary::ReplicaSummary;
 use crate::sync::gather::Quota;
 use crate::sync::peers;
-use crate::sync::selection::{Access, Plan};
+use crate::sync::selection::{Access, AccessPlan};
 
 /// The time for which the other live voters may still answer after a quorum has. One of them may
 /// be the only replica with a write that has missed its level.
@@ -124,7 +124,7 @@ impl Keyspace {
         })
     }
 
-    async fn plan_quorum_read(&self, node: &Node, until: Instant) -> Result<Plan, ReadError> {
+    async fn plan_quorum_read(&self, node: &Node, until: Instant) -> Result<AccessPlan, ReadError> {
         let plan = self.shared.plan(node, (Consistency::Quorum, Access::Read), until);
         plan.await.map_err(ReadError::Select)
     }
@@ -152,7 +152,7 @@ impl Keyspace {
     async fn list_by(
         &self,
         node: &Node,
-        plan: &Plan,
+        plan: &AccessPlan,
         (prefix, max): (&[u8], usize),
         until: Instant,
     ) -> Result<Vec<KeyList>, TooFew> {
@@ -207,7 +207,7 @@ impl Keyspace {
     async fn list_on(
         &self,
         node: &Node,
-        plan: &Plan,
+        plan: &AccessPlan,
         peer: NodeId,
         (prefix, max): (&[u8], usize),
         until: Instant,

@@ -17,20 +17,20 @@ use crate::replica::Failure;
 use crate::replica::disk::stall::Hung;
 use crate::replica::error::{ReadError, TooFew};
 use crate::replica::wire::{self, Named, Read, ReplicateReply};
-use crate::replica::writing::Sender;
+use crate::replica::writing::SendingReplica;
 use crate::roster::count::CountRule;
 use crate::roster::summary::ReplicaSummary;
 use crate::storage::any::StorageError;
 use crate::sync::gather::Waits;
 use crate::sync::peers;
-use crate::sync::selection::{Access, Plan};
+use crate::sync::selection::{Access, AccessPlan};
 
 /// The parameters of one attempt to read keys from other replicas, shared by its requests to each
 /// peer.
 struct Reading<'a> {
     keyspace: &'a Keyspace,
     node: &'a Node,
-    plan: &'a Plan,
+    plan: &'a AccessPlan,
     until: Instant,
     /// The keys to read, each with its local version. The version is `None` if the local replica
     /// lacks the key or `is_remote` is set.
@@ -137,7 +137,7 @@ impl Keyspace {
     pub(super) async fn read_by(
         &self,
         node: &Node,
-        plan: &Plan,
+        plan: &AccessPlan,
         keys: &[Key],
         until: Instant,
         timeout: Duration,
@@ -277,7 +277,7 @@ impl Reading<'_> {
             plan.check_age(replica, (peer, summary), freshness.generation, until).await?;
             answer.is_newer |= !documents.is_empty();
             if !self.is_remote {
-                self.take(Sender { id: peer, freshness, summary }, documents).await?;
+                self.take(SendingReplica { id: peer, freshness, summary }, documents).await?;
             } else if self.may_supply(peer, &summary) {
                 answer.documents.extend(documents);
             }
@@ -302,7 +302,11 @@ impl Reading<'_> {
     }
 
     /// Stores a peer's `documents` locally, by the deadline of the read.
-    async fn take(&self, from: Sender, documents: Vec<(Key, Document)>) -> Result<(), Status> {
+    async fn take(
+        &self,
+        from: SendingReplica,
+        documents: Vec<(Key, Document)>,
+    ) -> Result<(), Status> {
         if documents.is_empty() {
             return Ok(());
         }

@@ -1,7 +1,7 @@
 //! Writes at a consistency level (PROTOCOL.md §6.3.1 to §6.3.4).
 //!
-//! A write starts with a `Plan`, which picks the peers that its level needs. If too few replicas
-//! are alive, the write fails there, before anything is stored.
+//! A write starts with an `AccessPlan`, which picks the peers that its level needs. If too few
+//! replicas are alive, the write fails there, before anything is stored.
 //!
 //! A write that is stored locally reaches the other replicas, even if its caller gets an error.
 //! `sync/spread.rs` sends the write in the background, and `sync/exchange.rs` later copies any
@@ -21,7 +21,7 @@ use crate::model::document::{Document, Version};
 use crate::model::key::Key;
 use crate::replica::Failure;
 use crate::replica::disk::queue::CallerGuard;
-use crate::replica::documents::batch::{Batch, Callers};
+use crate::replica::documents::batch::{Callers, WriteBatch};
 use crate::replica::error::{TooFew, WriteError};
 use crate::replica::wire::{ArchivedReplicateReply, Doc, PurgeToken, Replicate};
 use crate::replica::writing::{LocalWrite, WriteOutcome};
@@ -30,7 +30,7 @@ use crate::roster::replica_set::ReplicaSet;
 use crate::roster::summary::ReplicaSummary;
 use crate::storage::any::StorageError;
 use crate::sync::peers;
-use crate::sync::selection::{Access, Plan};
+use crate::sync::selection::{Access, AccessPlan};
 
 /// The result of a successful write or delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ impl Keyspace {
         let mut caller = shared.replica.disk.queue.caller();
         let waiting = Arc::new(());
         let callers = Callers::One(Arc::downgrade(&waiting));
-        let batch = Batch { values, callers, keyspaces_max: self.keyspaces_max };
+        let batch = WriteBatch { values, callers, keyspaces_max: self.keyspaces_max };
         let written = match self.store(node, batch, &mut caller).await {
             Ok((stored, mut rest)) => {
                 let documents = &stored.kept.documents;
@@ -121,7 +121,7 @@ impl Keyspace {
     /// for replicas.
     pub(super) async fn write_each(
         &self,
-        batch: Batch,
+        batch: WriteBatch,
         level: Consistency,
     ) -> Option<Vec<Result<Written, WriteError>>> {
         let shared = &self.shared;
@@ -158,7 +158,7 @@ impl Keyspace {
         &self,
         stored: &Stored,
         level: Consistency,
-        plan: Plan,
+        plan: AccessPlan,
         mut rest: Unacked,
     ) -> Vec<Result<Written, WriteError>> {
         let documents = &stored.kept.documents;
@@ -187,7 +187,7 @@ impl Keyspace {
     }
 
     /// Returns whether a write by `plan` must first wait for [`Self::announce`].
-    fn must_announce(&self, plan: &Plan) -> bool {
+    fn must_announce(&self, plan: &AccessPlan) -> bool {
         if !plan.state.join.is_joining {
             return false;
         }
@@ -218,7 +218,7 @@ impl Keyspace {
     async fn store(
         &self,
         node: Node,
-        mut batch: Batch,
+        mut batch: WriteBatch,
         caller: &mut CallerGuard<'_>,
     ) -> Result<(Stored, Unacked), WriteError> {
         let begun = node.now().mono;
@@ -262,7 +262,7 @@ impl PendingWrite<'_> {
     async fn finish(
         &self,
         level: Consistency,
-        plan: Plan,
+        plan: AccessPlan,
         rest: &mut Unacked,
     ) -> Result<Written, WriteError> {
         let shared = &self.keyspace.shared;
@@ -288,7 +288,7 @@ impl PendingWrite<'_> {
     async fn reach(
         &self,
         level: Consistency,
-        mut plan: Plan,
+        mut plan: AccessPlan,
         rest: &mut Unacked,
         version: Version,
     ) -> Result<Written, WriteError> {
@@ -340,7 +340,7 @@ impl PendingWrite<'_> {
 
     /// Returns a new plan, unless too few replicas are live. The plan of a closed store would ask
     /// no replica.
-    async fn plan(&self, level: Consistency) -> Option<Plan> {
+    async fn plan(&self, level: Consistency) -> Option<AccessPlan> {
         let shared = &self.keyspace.shared;
         let plan = shared.plan(&self.stored.node, (level, Access::Write), self.stored.until).await;
         if shared.replica.node().is_ok() { plan.ok() } else { None }
@@ -351,7 +351,7 @@ impl PendingWrite<'_> {
     /// others in the background.
     async fn replicate(
         &self,
-        plan: &Plan,
+        plan: &AccessPlan,
         rest: &mut Unacked,
         version: Version,
     ) -> Result<Written, TooFew> {
@@ -391,7 +391,7 @@ impl PendingWrite<'_> {
     ///
     /// If the peer refuses the message as predating a purge, rereads the documents and retries
     /// once.
-    async fn send(&self, plan: &Plan, peer: NodeId) -> Result<usize, Status> {
+    async fn send(&self, plan: &AccessPlan, peer: NodeId) -> Result<usize, Status> {
         let Keyspace { shared, name, .. } = self.keyspace;
         let replica = &shared.replica;
         let Stored { ref node, until, ref kept, .. } = *self.stored;

@@ -1,4 +1,4 @@
-//! [`Batch`]: the values of a local write, and the callers that wait for them.
+//! [`WriteBatch`]: the values of a local write, and the callers that wait for them.
 //!
 //! A write gets its versions in a task of the node, which outlives its caller. Suppose that a user
 //! on A puts `k = 1`, gives up, and then puts `k = 2` successfully. If the first write got its
@@ -14,7 +14,7 @@ use chinwag::Bytes;
 
 use crate::model::key::Key;
 
-pub(crate) struct Batch {
+pub(crate) struct WriteBatch {
     /// The keys and their new values. `None` deletes its key.
     pub(crate) values: Vec<(Key, Option<Bytes>)>,
     pub(crate) callers: Callers,
@@ -30,7 +30,7 @@ pub(crate) enum Callers {
     Each(Vec<Weak<()>>),
 }
 
-impl Batch {
+impl WriteBatch {
     /// Removes the values whose callers have stopped waiting, and returns their positions in
     /// ascending order.
     pub(super) fn remove_cancelled(&mut self) -> Vec<usize> {

@@ -19,7 +19,7 @@ use chinwag::{Bytes, NodeId, Timestamp};
 use tokio::sync::{OwnedSemaphorePermit, RwLockReadGuard};
 
 use super::Documents;
-use super::batch::Batch;
+use super::batch::WriteBatch;
 use super::fence::PurgeFence;
 use crate::model::document::{Document, Version};
 use crate::model::key::Key;
@@ -143,7 +143,7 @@ impl Storing<'_> {
     /// `None` and reserves nothing if a key already has the greatest possible stamp.
     pub(crate) fn reserve_versions(
         &self,
-        mut batch: Batch,
+        mut batch: WriteBatch,
         wall: WallTime,
         watermark: Timestamp,
     ) -> Option<(Keyed, Vec<usize>)> {

@@ -131,13 +131,13 @@ pub(super) fn mark(database: &Database, name: &str) -> Result<Option<Bytes>, Err
 }
 
 /// A key's newest change in the journal: its document, or `None` if it was removed.
-type Change = Option<Document>;
+type LatestChange = Option<Document>;
 
 /// Returns the change of each of `places` that has one, and the tables as of the same moment.
 fn look_up(
     database: &Database,
     places: &[(&str, &Key)],
-) -> Result<(Vec<Option<Change>>, TableReader), Error> {
+) -> Result<(Vec<Option<LatestChange>>, TableReader), Error> {
     let mut changes = vec![None; places.len()];
     let reads = database.read(|recent| {
         for (change, &(keyspace, key)) in changes.iter_mut().zip(places) {

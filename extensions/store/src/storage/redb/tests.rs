@@ -36,7 +36,7 @@ impl suite::Factory for Files {
 #[test]
 #[ignore = "slow"]
 fn it_passes_the_suite() {
-    for head in [Head::random(HALF_LEN), Head::SIMULATED] {
+    for head in [Head::random(SEGMENT_LEN), Head::SIMULATED] {
         block_on(suite::run(&mut Files(directory(), head)));
     }
 }
@@ -429,7 +429,7 @@ fn many_writers_share_syncs() {
     assert_eq!(block_on(storage.scan("k", None, 1_000)).expect("read").len(), 201);
 }
 
-/// The keys lie in both halves of the journal and in redb, and are changed in each of them.
+/// The keys lie in both segments of the journal and in redb, and are changed in each of them.
 #[test]
 #[ignore = "slow"]
 fn it_reads_as_a_storage_in_memory_across_checkpoints_and_starts() {
@@ -476,7 +476,7 @@ fn it_reads_as_a_storage_in_memory_across_checkpoints_and_starts() {
     }
 }
 
-/// The file has documents in redb and in both halves of the journal, and a record of each kind.
+/// The file has documents in redb and in both segments of the journal, and a record of each kind.
 #[test]
 fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let disk = Disk::new();

@@ -33,7 +33,7 @@ use crate::replica::wire::{
     self, ArchivedFetched, ArchivedReplicateReply, Fetch, FetchFew, Freshness, Invalid, PurgeToken,
     Replicate, ReplicateReply,
 };
-use crate::replica::writing::Sender;
+use crate::replica::writing::SendingReplica;
 use crate::replica::{Failure, Replica};
 use crate::roster::summary::ReplicaSummary;
 use crate::sync::peers::{self, NOT_A_REPLICA};
@@ -201,7 +201,7 @@ impl<'a> ExchangeClient<'a> {
             self.idle.store(0, Relaxed);
         }
 
-        let sender = Sender { id: self.client.peer(), freshness, summary: self.summary };
+        let sender = SendingReplica { id: self.client.peer(), freshness, summary: self.summary };
         match self.replica.store_from_peer(sender, name, documents).await? {
             ReplicateReply::Full => Err(Status::new(Code::AppError, NO_ROOM)),
             reply => Ok(reply),

@@ -514,7 +514,7 @@ fn a_key_is_superseded_once() {
             let document = Document { version, value: Some("newer".into()) };
             let seqno = Seqno { epoch: 1, count: 1 };
             let freshness = Freshness { seqno, generation: 0, token: PurgeToken::default() };
-            let sender = Sender {
+            let sender = SendingReplica {
                 id: 1.into(),
                 freshness,
                 summary: stores[0].shared.replica.standing.summary(),

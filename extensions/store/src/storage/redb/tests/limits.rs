@@ -13,7 +13,7 @@ use super::{all, document};
 use crate::model::document::Document;
 use crate::model::key::Key;
 use crate::storage::Storage;
-use crate::storage::redb::{HALF_LEN, RedbError, RedbStorage};
+use crate::storage::redb::{RedbError, RedbStorage, SEGMENT_LEN};
 
 const WRITERS: usize = 64;
 const BATCH: usize = 256;
@@ -24,7 +24,7 @@ fn reduction() -> u32 {
 }
 
 fn head() -> Head {
-    Head::random(HALF_LEN / reduction())
+    Head::random(SEGMENT_LEN / reduction())
 }
 
 fn key(number: u64) -> Key {
