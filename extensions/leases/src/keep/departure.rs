@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_lite::future::or;
 
 use super::cell::Cell;
-use super::health::Health;
+use super::health::SlotsCondition;
 use super::saver::Saving;
 use crate::error::HandOverError;
-use crate::hand_over::{self, End, Passing};
+use crate::hand_over::{self, End, PendingHandOver};
 
 /// The time after which a state is saved although its hand-over goes on. Without a majority of the
 /// voters, that can last until a leave has no time left, or the next holder has loaded.
@@ -31,23 +31,14 @@ pub(super) enum Fallback {
 
 /// A state that is being passed on. Dropping this releases the slot, and reports a loss.
 pub(super) struct Departure<'a> {
-    cell: &'a Cell,
-    health: &'a Health,
-    passing: Passing,
-    fallback: Fallback,
-    has_arrived: bool,
+    pub(super) cell: &'a Cell,
+    pub(super) health: &'a SlotsCondition,
+    pub(super) passing: PendingHandOver,
+    pub(super) fallback: Fallback,
+    pub(super) has_arrived: bool,
 }
 
-impl<'a> Departure<'a> {
-    pub(super) fn new(
-        cell: &'a Cell,
-        health: &'a Health,
-        passing: Passing,
-        fallback: Fallback,
-    ) -> Self {
-        Self { cell, health, passing, fallback, has_arrived: false }
-    }
-
+impl Departure<'_> {
     /// Hands the state over, and saves it once more unless another node soon takes it.
     pub(super) async fn run(mut self) {
         let cell = self.cell;
@@ -59,7 +50,7 @@ impl<'a> Departure<'a> {
         };
         let end = or(self.offer_while_unsaved(), call_soon).await;
 
-        match hand_over::report(lease.set(), lease.ticket(), end) {
+        match hand_over::report(lease.set(), lease.lease_id(), end) {
             Ok(_) => self.arrive().await,
             Err(error @ HandOverError::NoSuccessor)
                 if matches!(self.fallback, Fallback::Nothing) =>

@@ -10,9 +10,9 @@ use chinwag::{Bytes, NodeId, View};
 
 use super::Messages;
 use super::absent::Absent;
-use super::inbox::{Batch, Inbox, Terms};
+use super::inbox::{Inbox, MessageBatch, Terms};
 use super::item::GapReason;
-use super::wire::{ALIGN, Added, ArchivedRecord, Message, OVERHEAD_LEN, Request, Update};
+use super::wire::{ALIGN, Added, ArchivedRecord, OVERHEAD_LEN, Publication, Request, Update};
 use crate::error::SubscribeError;
 use crate::limits::TOPICS_MAX;
 use crate::mesh::ANY_VERSION;
@@ -24,12 +24,13 @@ const REQUEST_LEN: usize = 48 * 1024;
 
 /// The receiving side of the topics. It tells each publisher this node's topics, and queues the
 /// incoming messages for the local subscriptions.
+#[derive(Default)]
 pub(crate) struct Subscribers {
     numbers: BTreeMap<Arc<str>, u64>,
     /// The subscribed topics by their sequence numbers, which rise in the order of subscribing.
     topics: BTreeMap<u64, Topic>,
     last_number: u64,
-    streams: BTreeMap<Run, Stream>,
+    streams: BTreeMap<Run, PublisherStream>,
     /// The publishers that missed a confirmation deadline. `subscribe` does not wait for them
     /// until they have confirmed all topics.
     late: BTreeSet<Run>,
@@ -53,7 +54,7 @@ struct Topic {
 /// The state of the stream from one publisher: which topics were sent to it, and which it
 /// confirmed.
 #[derive(Default)]
-struct Stream {
+struct PublisherStream {
     waker: TaskWaker,
     /// The highest sequence number of a topic sent to the publisher, or `None` before the first
     /// request.
@@ -70,16 +71,7 @@ struct Stream {
 
 impl Subscribers {
     pub(super) fn new(terms: Terms, absent: Absent, topic_count: Gauge) -> Self {
-        Self {
-            numbers: BTreeMap::new(),
-            topics: BTreeMap::new(),
-            last_number: 0,
-            streams: BTreeMap::new(),
-            late: BTreeSet::new(),
-            absent,
-            terms: Arc::new(terms),
-            topic_count,
-        }
+        Self { absent, terms: Arc::new(terms), topic_count, ..Self::default() }
     }
 
     pub(super) fn add(
@@ -198,7 +190,7 @@ impl Subscribers {
     pub(super) fn deliver_own(
         &mut self,
         from: NodeId,
-        message: Message<'_>,
+        message: Publication<'_>,
         effects: &mut Effects,
     ) {
         let number = self.numbers.get(message.topic);
@@ -206,12 +198,12 @@ impl Subscribers {
 
         let lens = vec![message.len()];
         let bytes = Bytes::copy_from_slice(message.bytes);
-        topic.deliver(Batch { from, layout: message.layout, lens, bytes }, effects);
+        topic.deliver(MessageBatch { from, layout: message.layout, lens, bytes }, effects);
     }
 }
 
 impl Topic {
-    fn deliver(&mut self, batch: Batch, effects: &mut Effects) {
+    fn deliver(&mut self, batch: MessageBatch, effects: &mut Effects) {
         let batch = Arc::new(batch);
         self.inboxes.values_mut().for_each(|inbox| inbox.push(&batch, effects));
     }
@@ -226,7 +218,7 @@ impl Topic {
 
 impl Sink<Messages> for Subscribers {
     fn attach(&mut self, source: Run, waker: TaskWaker) {
-        self.streams.insert(source, Stream { waker, ..Stream::default() });
+        self.streams.insert(source, PublisherStream { waker, ..PublisherStream::default() });
     }
 
     fn handle_update(
@@ -258,7 +250,7 @@ impl Sink<Messages> for Subscribers {
 
                     // Copy the bytes, because a slice would keep the whole chunk in memory.
                     let bytes = Bytes::copy_from_slice(bytes);
-                    topic.deliver(Batch { from: source.id, layout, lens, bytes }, effects);
+                    topic.deliver(MessageBatch { from: source.id, layout, lens, bytes }, effects);
                 }
                 ArchivedRecord::Confirmed { number, published } => {
                     // The publisher may have published to these topics before it confirmed them.
