@@ -39,7 +39,7 @@ jobs:
             /usr/local/cargo/registry
             ~/.cache/chinwag
             target
-          key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
+          key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'benches/peers/Cargo.lock') }}
           restore-keys: ci-${{ runner.os }}-
       - name: Tools
         run: .github/tools cargo-deny

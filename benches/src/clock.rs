@@ -1,15 +1,10 @@
-//! `cargo bench -p chinwag-benches --features peers --bench clock [-- --quick] [--json FILE]`:
-//! stamps of chinwag's hybrid logical clock beside those of other projects and a bare atomic
-//! addition.
+//! `cargo bench -p chinwag-benches --bench clock [-- --quick] [--json FILE]`: stamps of chinwag's
+//! hybrid logical clock beside a bare atomic addition.
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
     reason = "this is where time is measured"
 )]
-
-#[cfg(feature = "peers")]
-#[path = "clock/peers.rs"]
-mod peers;
 
 use std::cell::RefCell;
 use std::hint::black_box;
@@ -18,23 +13,18 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use chinwag_benches::harness::{Entrant, Harness};
-use chinwag_benches::table::{Better, Role, Table};
 use chinwag_core::__driver::clock::Hlc;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc, Timestamp};
 use chinwag_core::time::WallTime;
+
+use crate::harness::{Entrant, Harness};
+use crate::table::{Better, Role, Table};
 
 /// Rows that appear in more than one table.
 mod names {
     pub(super) const FLOOR: &str = "baseline: atomic add";
     pub(super) const GIVEN: &str = "chinwag, given time";
     pub(super) const READ: &str = "chinwag, reading the time";
-    #[cfg(feature = "peers")]
-    pub(super) const UHLC: &str = "uhlc";
-    #[cfg(feature = "peers")]
-    pub(super) const DATACAKE: &str = "datacake-crdt";
-    #[cfg(feature = "peers")]
-    pub(super) const ACTOR: &str = "datacake-node, actor";
 }
 
 const TICK: &str = "One thread takes timestamps. chinwag's driver reads the time once per batch \
@@ -49,9 +39,21 @@ const SHARED: &str = "Two threads share one clock. uhlc has its own mutex, datac
 const OBSERVE: &str = "The clock observes a received timestamp. An old one changes nothing, and a \
     new one advances the clock.";
 
-fn main() {
+/// The rows of other projects' clocks.
+#[derive(Default)]
+pub struct Peers {
+    /// Rows in which one thread takes timestamps.
+    pub tick: &'static [fn() -> Entrant<'static>],
+    /// Rows in which two threads share a clock.
+    pub shared: &'static [fn() -> Entrant<'static>],
+    /// Rows in which a clock observes timestamps. These are new if the argument is true.
+    pub observe: &'static [fn(bool) -> Entrant<'static>],
+}
+
+/// Runs the bench as the command line says.
+pub fn main(peers: &Peers) {
     let (common, mut harness) = Harness::from_args();
-    common.report([tick, shared, observe].map(|table| table(&mut harness)).into());
+    common.report([tick, shared, observe].map(|table| table(&mut harness, peers)).into());
 }
 
 /// The system's time, as a node's driver reads it.
@@ -60,7 +62,7 @@ fn wall() -> WallTime {
     WallTime::from_nanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
-fn tick(harness: &mut Harness) -> Table {
+fn tick(harness: &mut Harness, peers: &Peers) -> Table {
     let mut table = Table::new("clock-tick", "A stamp", "ns a stamp", Better::Lower)
         .about(TICK)
         .base(names::GIVEN);
@@ -71,7 +73,6 @@ fn tick(harness: &mut Harness) -> Table {
         wall(),
     );
     let mut owned = Hlc::new(DRIFT_MAX_DEFAULT);
-    #[allow(unused_mut, reason = "peers may be left out")]
     let mut entrants = vec![
         Entrant::new(Role::Main, names::GIVEN, || {
             black_box(given.tick(black_box(now)));
@@ -86,13 +87,12 @@ fn tick(harness: &mut Harness) -> Table {
             black_box(floor.fetch_add(black_box(1), Relaxed));
         }),
     ];
-    #[cfg(feature = "peers")]
-    entrants.extend([peers::uhlc_tick(), peers::datacake_tick(), peers::actor_tick()]);
+    entrants.extend(peers.tick.iter().map(|entrant| entrant()));
     harness.measure(&mut table, "1 thread", entrants, 1.0);
     table
 }
 
-fn shared(harness: &mut Harness) -> Table {
+fn shared(harness: &mut Harness, peers: &Peers) -> Table {
     let mut table = Table::new(
         "clock-shared",
         "A stamp, two threads on one clock",
@@ -106,7 +106,6 @@ fn shared(harness: &mut Harness) -> Table {
         SharedHlc::new(DRIFT_MAX_DEFAULT),
         wall(),
     );
-    #[allow(unused_mut, reason = "peers may be left out")]
     let mut entrants = vec![
         contended(Role::Main, names::GIVEN, || {
             black_box(given.tick(black_box(now)));
@@ -118,14 +117,13 @@ fn shared(harness: &mut Harness) -> Table {
             black_box(floor.fetch_add(black_box(1), Relaxed));
         }),
     ];
-    #[cfg(feature = "peers")]
-    entrants.extend([peers::uhlc_shared(), peers::datacake_shared(), peers::actor_shared()]);
+    entrants.extend(peers.shared.iter().map(|entrant| entrant()));
     harness.measure(&mut table, "2 threads", entrants, 1.0);
     table
 }
 
 /// Returns an entrant that runs `iteration` on two threads at once, each for the full count.
-fn contended<'a>(role: Role, name: &str, iteration: impl Fn() + Sync + 'a) -> Entrant<'a> {
+pub fn contended<'a>(role: Role, name: &str, iteration: impl Fn() + Sync + 'a) -> Entrant<'a> {
     Entrant::timed(role, name, move |count| {
         let barrier = Barrier::new(2);
         let run = || {
@@ -144,14 +142,13 @@ fn contended<'a>(role: Role, name: &str, iteration: impl Fn() + Sync + 'a) -> En
     })
 }
 
-fn observe(harness: &mut Harness) -> Table {
+fn observe(harness: &mut Harness, peers: &Peers) -> Table {
     let mut table = Table::new("clock-observe", "A stamp taken in", "ns a stamp", Better::Lower);
     table = table.about(OBSERVE).base(names::GIVEN);
     let [old, new, new_read] = std::array::from_fn(|_| SharedHlc::new(DRIFT_MAX_DEFAULT));
     let now = wall();
     let stale = Timestamp::at(now);
     old.tick(WallTime::from_nanos(now.as_nanos() + 1_000_000));
-    #[allow(unused_mut, reason = "peers may be left out")]
     let mut entrants = vec![
         Entrant::new(Role::Main, names::GIVEN, || {
             black_box(old.observe(black_box(now), black_box(stale))).expect("it is old");
@@ -160,11 +157,9 @@ fn observe(harness: &mut Harness) -> Table {
             black_box(old.observe(wall(), black_box(stale))).expect("it is old");
         }),
     ];
-    #[cfg(feature = "peers")]
-    entrants.extend([peers::uhlc_observe(false), peers::datacake_observe(false)]);
+    entrants.extend(peers.observe.iter().map(|entrant| entrant(false)));
     harness.measure(&mut table, "old", entrants, 1.0);
     let (next, next_read) = (RefCell::new(stale.get()), RefCell::new(stale.get()));
-    #[allow(unused_mut, reason = "peers may be left out")]
     let mut entrants = vec![
         Entrant::new(Role::Main, names::GIVEN, || {
             let remote = following(&next);
@@ -175,8 +170,7 @@ fn observe(harness: &mut Harness) -> Table {
             black_box(new_read.observe(wall(), black_box(remote))).expect("it is not far ahead");
         }),
     ];
-    #[cfg(feature = "peers")]
-    entrants.extend([peers::uhlc_observe(true), peers::datacake_observe(true)]);
+    entrants.extend(peers.observe.iter().map(|entrant| entrant(true)));
     harness.measure(&mut table, "new", entrants, 1.0);
     table
 }

@@ -1,10 +1,13 @@
 //! Measures failure detection times, and false deaths under packet loss, for any project's cluster
 //! in virtual time.
 
+mod bench;
+
 use std::collections::BTreeSet;
 
 use chinwag_core::rng::Rng;
 
+pub use self::bench::{Kind, main};
 use crate::cluster::{Ending, JOINS_FOR_MAX, SECOND, SEEDS, Sent, Virtual};
 
 /// The seconds to wait after the join, for gossip to end and failure detectors to calibrate.

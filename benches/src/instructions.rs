@@ -1,6 +1,6 @@
-//! `cargo bench -p chinwag-benches [--features peers] --bench instructions [-- --json FILE]`: how
-//! many instructions single cases take, counted by valgrind's callgrind. The counts are repeatable,
-//! even on a busy host.
+//! `cargo bench -p chinwag-benches --bench instructions [-- --json FILE]`: how many instructions
+//! single cases take, counted by valgrind's callgrind. The counts are repeatable, even on a busy
+//! host.
 //!
 //! The bench runs itself under valgrind twice per case, with two iteration counts. Taking the
 //! difference removes the cost of startup and preparation. gungraun has more features, but needs a
@@ -12,18 +12,19 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::{env, fs};
 
-use chinwag_benches::args::Common;
-use chinwag_benches::machines::rpc::{NOW, Pair, body, receive, request};
-use chinwag_benches::machines::stack::Stacks;
-use chinwag_benches::membership::{Make, UPDATES};
-use chinwag_benches::rpc::{Choosing, Kind, TAUGHT, remote_calls, taught_calls};
-use chinwag_benches::table::{Better, Role, Table};
 use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::clock::Hlc;
 use chinwag_core::clock::{DRIFT_MAX_DEFAULT, SharedHlc};
 use chinwag_core::id::NodeId;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, Spread, Topology};
 use clap::Parser;
+
+use crate::args::Common;
+use crate::machines::rpc::{NOW, Pair, body, receive, request};
+use crate::machines::stack::Stacks;
+use crate::membership::{Make, Peers, UPDATES};
+use crate::rpc::{COUNTED, Choosing, TAUGHT, taught_calls};
+use crate::table::{Better, Role, Table};
 
 #[derive(Parser)]
 #[command(
@@ -65,10 +66,11 @@ struct Case {
     run: Box<dyn Fn(u64)>,
 }
 
+/// Runs the bench as the command line says. callgrind writes its files to the folder `scratch`.
 #[expect(clippy::print_stdout, reason = "a bench prints what it found")]
-fn main() -> ExitCode {
+pub fn main(peers: &Peers, scratch: &Path) -> ExitCode {
     let args = Args::parse();
-    let mut cases = cases();
+    let mut cases = cases(peers);
     if let Some([case, count]) = args.case.as_deref() {
         (cases[usize::try_from(*case).expect("few")].run)(*count);
         return ExitCode::SUCCESS;
@@ -115,7 +117,7 @@ fn main() -> ExitCode {
             Topic::RemoteCall => &mut remote,
             Topic::BalancedCall => &mut balanced,
         };
-        table.add(case.role, &case.name, &case.group, vec![count(at) / case.by as f64]);
+        table.add(case.role, &case.name, &case.group, vec![count(at, scratch) / case.by as f64]);
     }
     args.common.report(vec![compared, core, remote, balanced]);
     ExitCode::SUCCESS
@@ -137,18 +139,17 @@ const BALANCED: &str = "The same echo with the selector `Nearest`. The 30 member
     data centres. Calls that are spread over more connections share fewer writes.";
 
 /// Instructions of an iteration.
-fn count(case: usize) -> f64 {
-    let [few, many] = COUNTS.map(|count| total(case, count));
+fn count(case: usize, scratch: &Path) -> f64 {
+    let [few, many] = COUNTS.map(|count| total(case, count, scratch));
     let added = many.checked_sub(few).expect("more iterations take more instructions");
 
     added as f64 / (COUNTS[1] - COUNTS[0]) as f64
 }
 
 /// Instructions of a whole run.
-fn total(case: usize, count: u64) -> u64 {
+fn total(case: usize, count: u64, scratch: &Path) -> u64 {
     let program = env::current_exe().expect("a program that runs");
-    let out =
-        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("callgrind.{}", std::process::id()));
+    let out = scratch.join(format!("callgrind.{}", std::process::id()));
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--dump-line=no", "--dump-instr=no"])
         .arg("--zero-before=*begin_counting*")
@@ -167,8 +168,8 @@ fn total(case: usize, count: u64) -> u64 {
         .unwrap_or_else(|| panic!("no totals: {said}"))
 }
 
-fn cases() -> Vec<Case> {
-    let mut cases: Vec<Case> = Make::EVERY.iter().flat_map(|make| membership(*make)).collect();
+fn cases(peers: &Peers) -> Vec<Case> {
+    let mut cases: Vec<Case> = peers.every_make().into_iter().flat_map(membership).collect();
     cases.extend([
         alone("stamp, one owner", 1, |count| {
             let mut clock = Hlc::new(DRIFT_MAX_DEFAULT);
@@ -214,7 +215,7 @@ fn cases() -> Vec<Case> {
         let stream = pair.upload();
         (0..count).for_each(|_| pair.chunks(stream, 32, &[1; 100]));
     }));
-    cases.push(alone("call to itself", 1, chinwag_benches::rpc::local_calls));
+    cases.push(alone("call to itself", 1, crate::rpc::local_calls));
     cases.push(alone("select one", 1, |count| select(Consistency::One, count)));
     cases.push(alone("select three", 1, |count| select(Consistency::Three, count)));
     cases.extend(remote());
@@ -224,15 +225,14 @@ fn cases() -> Vec<Case> {
 }
 
 fn remote() -> impl Iterator<Item = Case> {
-    let kinds = [Kind::Floor, Kind::Raw, Kind::Typed, Kind::Waiting, Kind::NewClient];
-    kinds.into_iter().flat_map(|kind| {
+    COUNTED.into_iter().flat_map(|(kind, remote_calls)| {
         CALLERS.map(|(group, callers)| Case {
             group: group.into(),
-            name: kind.label().into(),
-            role: kind.role(),
+            name: kind.label.into(),
+            role: kind.role,
             topic: Topic::RemoteCall,
             by: callers.into(),
-            run: Box::new(move |count| remote_calls(kind, callers.into(), 32, count)),
+            run: Box::new(move |count| remote_calls(callers.into(), 32, count)),
         })
     })
 }
@@ -270,8 +270,8 @@ fn alone(group: &str, by: u64, run: impl Fn(u64) + 'static) -> Case {
 fn membership(make: Make) -> [Case; 3] {
     let case = |group: &str, by, run: fn(Make, u64)| Case {
         group: group.into(),
-        name: make.name().into(),
-        role: make.role(),
+        name: make.name.into(),
+        role: make.role,
         topic: Topic::Membership,
         by,
         run: Box::new(move |count| run(make, count)),

@@ -3,13 +3,12 @@
 //! The peers are scripted, and send datagrams in each project's own format. There is no network and
 //! time does not advance. Only the machine is measured, including the polls for its output.
 
-#[cfg(feature = "peers")]
-mod foca;
-#[cfg(feature = "peers")]
-mod kinship;
+mod bench;
+pub mod child;
 
 use chinwag_core::membership::Config;
 
+pub use self::bench::{Kind, Peers, main};
 pub use crate::machines::membership::UPDATES;
 use crate::machines::membership::{Node, SEED, ping, updates};
 use crate::table::Role;
@@ -31,69 +30,30 @@ pub trait Machine {
 }
 
 /// The project that a state machine comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Make {
-    /// The machine of `chinwag-core`.
-    Chinwag,
-    /// foca 2, with its postcard codec and socket addresses as identities.
-    #[cfg(feature = "peers")]
-    Foca,
-    /// kinship-core 0.5, unencrypted like the other machines here.
-    #[cfg(feature = "peers")]
-    Kinship,
+#[derive(Clone, Copy, Debug)]
+pub struct Make {
+    /// The project's name in tables, and on the child's command line.
+    pub name: &'static str,
+    /// The project's role in the comparison.
+    pub role: Role,
+    /// Returns a machine that has just learned of so many members.
+    pub know: fn(u64) -> Box<dyn Machine>,
 }
 
 impl Make {
-    /// All projects enabled in this build.
-    pub const EVERY: &[Self] = &[
-        Self::Chinwag,
-        #[cfg(feature = "peers")]
-        Self::Foca,
-        #[cfg(feature = "peers")]
-        Self::Kinship,
-    ];
-
-    /// Returns the project's name in tables.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Chinwag => "chinwag",
-            #[cfg(feature = "peers")]
-            Self::Foca => "foca",
-            #[cfg(feature = "peers")]
-            Self::Kinship => "kinship",
-        }
-    }
-
-    /// Returns the project with this name.
-    pub fn of_name(name: &str) -> Option<Self> {
-        Self::EVERY.iter().copied().find(|make| make.name() == name)
-    }
-
-    /// Returns the project's role in the comparison.
-    pub fn role(self) -> Role {
-        if self == Self::Chinwag { Role::Main } else { Role::Peer }
-    }
+    /// The machine of `chinwag-core`.
+    const CHINWAG: Self =
+        Self { name: "chinwag", role: Role::Main, know: |members| Box::new(Chinwag::new(members)) };
 
     /// Returns a machine that knows `members` members and has finished gossiping about them.
     pub fn start(self, members: u64) -> Box<dyn Machine> {
-        let mut machine = self.know(members);
+        let mut machine = (self.know)(members);
         let ping = machine.ping();
         // Replies carry the node's own update until it has been gossiped often enough.
         for _ in 0..200 {
-            assert!(machine.answer(&ping) > 0, "{}: a ping is answered", self.name());
+            assert!(machine.answer(&ping) > 0, "{}: a ping is answered", self.name);
         }
         machine
-    }
-
-    /// Returns a machine that has just learned of `members` members, for measuring memory.
-    pub fn know(self, members: u64) -> Box<dyn Machine> {
-        match self {
-            Self::Chinwag => Box::new(Chinwag::new(members)),
-            #[cfg(feature = "peers")]
-            Self::Foca => Box::new(foca::Foca::new(members)),
-            #[cfg(feature = "peers")]
-            Self::Kinship => Box::new(kinship::Kinship::new(members)),
-        }
     }
 }
 

@@ -1,17 +1,10 @@
 //! `cargo bench -p chinwag-benches --bench network`: a far peer, a small call beside bulk data, a
-//! stream beside busy handlers, and a sick member among five. With `--features peers`, tonic runs
-//! beside chinwag. About 17 minutes.
+//! stream beside busy handlers, and a sick member among five. About 17 minutes.
 //!
 //! The first three need emulated hosts, and so root on Linux. Otherwise their tables stay empty.
 
-#[path = "network/chinwag.rs"]
 mod on_chinwag;
-#[path = "network/tcp.rs"]
 mod on_tcp;
-#[cfg(feature = "peers")]
-#[path = "network/tonic.rs"]
-mod on_tonic;
-#[path = "network/path.rs"]
 mod path;
 
 use std::io;
@@ -20,17 +13,22 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chinwag_benches::args::Common;
-use chinwag_benches::table::{Better, Role, Table, median};
+use chinwag::runtime::BoxFuture;
 use clap::Parser;
-use on_chinwag::{Selector, Traffic, Unsent};
-use path::{Buffers, Path};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
+use self::on_chinwag::{Selector, Traffic, Unsent};
+pub use self::path::Ends;
+use self::path::{Buffers, Path};
+use crate::args::Common;
+use crate::table::{Better, Role, Table, median};
+
 const ROUND_TRIP: Duration = Duration::from_millis(200);
-const CHUNK_LEN: usize = 16_000;
-const MEMBERS: u64 = 5;
+/// The bytes of a chunk of a stream.
+pub const CHUNK_LEN: usize = 16_000;
+/// The number of members, of which one is sick.
+pub const MEMBERS: u64 = 5;
 
 /// Its packets are large, so that the thread which forwards them does not limit the rate.
 const FAR: Path =
@@ -64,10 +62,24 @@ struct Args {
     common: Common,
 }
 
+/// Another project's side of the measurements.
+pub struct Peer {
+    /// Its name in tables.
+    pub name: &'static str,
+    /// Streams chunks for some time, and returns how many arrive in one round trip.
+    pub far: fn(Ends, Duration) -> BoxFuture<f64>,
+    /// Returns the [`small_call_time`] beside so many callers that make large calls.
+    pub beside_bulk: fn(Ends, usize, Duration) -> BoxFuture<f64>,
+    /// Returns the [`percent_bad`] of its calls in one case.
+    pub sick: fn(Case, Duration) -> BoxFuture<f64>,
+}
+
 /// A column of the table of sick members.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Case {
+pub enum Case {
+    /// The sick member is slow.
     Slow,
+    /// The sick member fails.
     Failing,
     /// The reply is a struct, in which the client would not recognise an error.
     SlowAmongQuick,
@@ -75,7 +87,7 @@ enum Case {
 
 impl Case {
     /// Returns the health of the member `id`. Member 1 is the sick one.
-    fn health_of(self, id: u64) -> Health {
+    pub fn health_of(self, id: u64) -> Health {
         match (self, id) {
             (Self::Slow | Self::SlowAmongQuick, 1) => Health::Slow,
             (Self::Failing, 1) => Health::Failing,
@@ -87,16 +99,20 @@ impl Case {
 
 /// The behaviour of a member's handler.
 #[derive(Clone, Copy)]
-enum Health {
+pub enum Health {
+    /// It takes 1 ms.
     Quick,
+    /// It takes 20 ms.
     Good,
+    /// It takes 1 s.
     Slow,
+    /// It fails at once.
     Failing,
 }
 
 impl Health {
     /// Does the work of one call, and returns whether it has succeeded.
-    async fn work(self) -> bool {
+    pub async fn work(self) -> bool {
         match self {
             Self::Quick => sleep(Duration::from_millis(1)).await,
             Self::Good => sleep(Duration::from_millis(20)).await,
@@ -109,15 +125,16 @@ impl Health {
 
 /// The number of chunks or messages that have arrived. Clones share it.
 #[derive(Clone, Default)]
-struct Arrivals(Arc<AtomicU64>);
+pub struct Arrivals(Arc<AtomicU64>);
 
 impl Arrivals {
-    fn count_one(&self) {
+    /// Counts one arrival.
+    pub fn count_one(&self) {
         self.0.fetch_add(1, Relaxed);
     }
 
     /// Returns the arrivals per round trip during the second half of `time`.
-    async fn per_round_trip(self, time: Duration) -> f64 {
+    pub async fn per_round_trip(self, time: Duration) -> f64 {
         sleep(time / 2).await;
         let (start, before) = (Instant::now(), self.0.load(Relaxed));
         sleep(time / 2).await;
@@ -127,7 +144,7 @@ impl Arrivals {
 
 /// Returns the median time of a call of 32 bytes during the second half of `time`, in milliseconds.
 /// Meanwhile, each of `bulk_callers` sends one request of 1 MiB after the other.
-async fn small_call_time<F: Future<Output = bool> + Send>(
+pub async fn small_call_time<F: Future<Output = bool> + Send>(
     bulk_callers: usize,
     time: Duration,
     upload: impl Fn(Bytes) -> F + Clone + Send + 'static,
@@ -151,7 +168,7 @@ async fn small_call_time<F: Future<Output = bool> + Send>(
 }
 
 /// Makes 200 calls a second for `time`. Returns the percentage that fail or take over 0.5 s.
-async fn percent_bad<F>(time: Duration, call: impl Fn() -> F) -> f64
+pub async fn percent_bad<F>(time: Duration, call: impl Fn() -> F) -> f64
 where
     F: Future<Output = bool> + Send + 'static,
 {
@@ -172,8 +189,9 @@ fn run(measurement: impl Future<Output = f64>) -> f64 {
     runtime.expect("a runtime").block_on(measurement)
 }
 
+/// Runs the bench as the command line says.
 #[expect(clippy::print_stderr, reason = "the line that says what is skipped")]
-fn main() {
+pub fn main(peers: &[Peer]) {
     let Args { unsent, common } = Args::parse();
     let rounds = if common.test || common.quick { 1 } else { 3 };
     let time = Duration::from_millis(if common.test { 10 } else { 10_000 });
@@ -186,8 +204,9 @@ fn main() {
     );
     let mut bulk = Table::new("network-bulk", "A small call beside bulk data", "ms", Better::Lower)
         .about(
-            "The link has 100 Mbit/s, a round trip of 40 ms, and a queue of 40 ms. The figure is the \
-             median of calls of 32 bytes in the second five seconds. All calls share one connection.",
+            "The link has 100 Mbit/s, a round trip of 40 ms, and a queue of 40 ms. The figure is \
+             the median of calls of 32 bytes in the second five seconds. All calls share one \
+             connection.",
         );
     let mut sick = Table::new("network-sick", "A sick member", "% of calls", Better::Lower).about(
         "One client makes 200 calls a second, of 20 ms each, to five members for 10 s. The figure \
@@ -201,9 +220,9 @@ fn main() {
         );
     for _ in 0..rounds {
         let mut on_hosts = || {
-            beside_bulk(&mut bulk, time)?;
+            beside_bulk(&mut bulk, peers, time)?;
             beside_handlers(&mut busy, time / 4)?;
-            if unsent { Ok(()) } else { far_peer(&mut far, 2 * time) }
+            if unsent { Ok(()) } else { far_peer(&mut far, peers, 2 * time) }
         };
         if let Err(reason) = on_hosts() {
             eprintln!("skipped: the far peer and the bulk data, on emulated hosts: {reason}");
@@ -222,15 +241,16 @@ fn main() {
             ] {
                 sick.cell(role, name, column).push(run(on_chinwag::sick(case, selector, time)));
             }
-            #[cfg(feature = "peers")]
-            sick.cell(Role::Peer, "tonic", column).push(run(on_tonic::sick(case, time)));
+            for peer in peers {
+                sick.cell(Role::Peer, peer.name, column).push(run((peer.sick)(case, time)));
+            }
         }
     }
     common.report(vec![far, bulk, busy, sick]);
 }
 
 /// Adds one round to the table of the far peer.
-fn far_peer(table: &mut Table, time: Duration) -> io::Result<()> {
+fn far_peer(table: &mut Table, peers: &[Peer], time: Duration) -> io::Result<()> {
     let megabytes = |len: usize, count: f64| len as f64 * count / 1e6;
     for (column, buffers, traffic, len) in [
         ("a stream", Buffers::Default, Traffic::Stream, CHUNK_LEN),
@@ -248,25 +268,25 @@ fn far_peer(table: &mut Table, time: Duration) -> io::Result<()> {
         let (Traffic::Stream, CHUNK_LEN) = (traffic, len) else { continue };
         let count = path.run(|ends| on_tcp::far(ends, time))?;
         table.cell(Role::Floor, "bare TCP", column).push(megabytes(len, count));
-        #[cfg(feature = "peers")]
-        table
-            .cell(Role::Peer, "tonic", column)
-            .push(megabytes(len, path.run(|ends| on_tonic::far(ends, time))?));
+        for peer in peers {
+            let count = path.run(|ends| (peer.far)(ends, time))?;
+            table.cell(Role::Peer, peer.name, column).push(megabytes(len, count));
+        }
     }
     Ok(())
 }
 
 /// Adds one round to the table of small calls.
-fn beside_bulk(table: &mut Table, time: Duration) -> io::Result<()> {
+fn beside_bulk(table: &mut Table, peers: &[Peer], time: Duration) -> io::Result<()> {
     for (column, callers) in [("alone", 0), ("beside four callers of 1 MiB", 4)] {
         for (role, name, unsent) in UNSENT_ROWS {
             let millis = NARROW.run(|ends| on_chinwag::beside_bulk(ends, unsent, callers, time))?;
             table.cell(role, name, column).push(millis);
         }
-        #[cfg(feature = "peers")]
-        table
-            .cell(Role::Peer, "tonic", column)
-            .push(NARROW.run(|ends| on_tonic::beside_bulk(ends, callers, time))?);
+        for peer in peers {
+            let millis = NARROW.run(|ends| (peer.beside_bulk)(ends, callers, time))?;
+            table.cell(Role::Peer, peer.name, column).push(millis);
+        }
     }
     Ok(())
 }

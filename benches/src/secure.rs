@@ -1,8 +1,6 @@
-//! The cost of encryption for datagrams, and for starting and keeping connections. The bench `rpc`
-//! has encrypted calls.
-
-#[cfg(feature = "peers")]
-mod kinship;
+//! `cargo bench -p chinwag-benches --bench secure [-- --quick] [--json FILE]`: the cost of
+//! encryption for datagrams, and for starting and keeping connections. The bench `rpc` has
+//! encrypted calls.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -28,7 +26,7 @@ use crate::harness::{Entrant, Harness, prepared};
 use crate::table::{Better, Role, Table};
 
 /// Bytes of a datagram before it is sealed.
-const DATAGRAM: usize = 512;
+pub const DATAGRAM: usize = 512;
 /// The nodes between which datagrams go.
 const FROM: NodeId = NodeId::new(1);
 const TO: NodeId = NodeId::new(2);
@@ -38,8 +36,26 @@ mod names {
     pub(super) const RING: &str = "baseline: ring";
     pub(super) const BLOCKS: &str = "ring, whole blocks alone";
     pub(super) const CHINWAG: &str = "chinwag";
-    #[cfg(feature = "peers")]
-    pub(super) const KINSHIP: &str = "kinship";
+}
+
+/// Another project's encryption of a datagram of [`DATAGRAM`] bytes.
+pub struct Peer {
+    /// Returns the row that seals datagrams.
+    pub sealing: fn() -> Entrant<'static>,
+    /// Returns the row that opens datagrams.
+    pub opening: fn() -> Entrant<'static>,
+}
+
+/// Runs the bench as the command line says. The program `child` must call
+/// [`rpc::child::main`](crate::rpc::child::main).
+pub fn main(peers: &[Peer], child: &Path) {
+    let (common, mut harness) = Harness::from_args();
+    common.report(vec![
+        datagrams(&mut harness, peers),
+        refusals(&mut harness),
+        handshakes(&mut harness),
+        memory(child),
+    ]);
 }
 
 fn secret() -> Secret {
@@ -119,7 +135,7 @@ fn plain(wall: WallTime) -> Vec<u8> {
 }
 
 /// A datagram sealed and opened, beside the bare algorithm.
-pub fn datagrams(harness: &mut Harness) -> Table {
+fn datagrams(harness: &mut Harness, peers: &[Peer]) -> Table {
     let about = format!(
         "Nanoseconds to seal a datagram of {DATAGRAM} bytes, and to open it: what the crate `ring` \
          takes for AES-256-GCM over the same bytes, and chinwag, which also counts, looks for the \
@@ -140,7 +156,7 @@ pub fn datagrams(harness: &mut Harness) -> Table {
     };
     let (bare, blocks) = (Bare::new(HEAD), Bare::new(0));
     let (mut seal, mut out) = (sealing(), Vec::with_capacity(DATAGRAM + OVERHEAD));
-    let entrants = vec![
+    let mut entrants = vec![
         bare.sealing(names::RING, &plain),
         blocks.sealing(names::BLOCKS, &plain),
         Entrant::new(Role::Main, names::CHINWAG, || {
@@ -148,12 +164,11 @@ pub fn datagrams(harness: &mut Harness) -> Table {
             out.extend_from_slice(black_box(&plain));
             assert!(seal.seal(TO, &mut out), "it has a session");
         }),
-        #[cfg(feature = "peers")]
-        kinship::sealing(),
     ];
+    entrants.extend(peers.iter().map(|peer| (peer.sealing)()));
     harness.measure(&mut table, "sealed", entrants, 1.0);
     let (mut seal, mut open) = (sealing(), fuzzing::seal(TO, &secret(), started));
-    let entrants = vec![
+    let mut entrants = vec![
         bare.opening(names::RING, &plain),
         blocks.opening(names::BLOCKS, &plain),
         Entrant::timed(Role::Main, names::CHINWAG, |count| {
@@ -167,15 +182,14 @@ pub fn datagrams(harness: &mut Harness) -> Table {
                 assert!(opened.expect("it is good").is_proven(), "it is new");
             })
         }),
-        #[cfg(feature = "peers")]
-        kinship::opening(),
     ];
+    entrants.extend(peers.iter().map(|peer| (peer.opening)()));
     harness.measure(&mut table, "opened", entrants, 1.0);
     table
 }
 
 /// Measures what a flood from somebody without the secret costs its receiver.
-pub fn refusals(harness: &mut Harness) -> Table {
+fn refusals(harness: &mut Harness) -> Table {
     let mut table =
         Table::new("secure-refusal", "A datagram that is refused", "ns a byte", Better::Lower);
     table = table.about(
@@ -210,7 +224,7 @@ pub fn refusals(harness: &mut Harness) -> Table {
 }
 
 /// Measures the handshakes per second on one core.
-pub fn handshakes(harness: &mut Harness) -> Table {
+fn handshakes(harness: &mut Harness) -> Table {
     let encryption = encryption();
     let mut table = Table::new("secure-handshakes", "Handshakes", "a second", Better::Higher);
     table = table.about(
@@ -231,7 +245,7 @@ pub fn handshakes(harness: &mut Harness) -> Table {
 ///
 /// # Panics
 /// The child fails.
-pub fn memory(child: &Path) -> Table {
+fn memory(child: &Path) -> Table {
     let mut table = Table::new(
         "secure-memory",
         "Memory of an encrypted connection",
@@ -251,7 +265,7 @@ pub fn memory(child: &Path) -> Table {
 }
 
 /// Returns the stream encryption of a node with a secret.
-pub fn encryption() -> Encryption {
+pub(crate) fn encryption() -> Encryption {
     let runtime = Arc::new(chinwag_smol::Smol::new());
     Encryption::new(runtime, secret(), SecurityMode::Required).expect("the algorithms are there")
 }
@@ -261,7 +275,7 @@ pub fn encryption() -> Encryption {
 ///
 /// # Panics
 /// The handshake fails.
-pub fn connect(encryption: &Encryption) -> [Box<dyn Stream>; 2] {
+pub(crate) fn connect(encryption: &Encryption) -> [Box<dyn Stream>; 2] {
     let ways = Arc::<Mutex<Ways>>::default();
     let [near, far] = [0, 1].map(|at| Box::new(End { ways: ways.clone(), at }));
     let mut ends = [encryption.dial(near).expect("set up"), encryption.accept(far)];

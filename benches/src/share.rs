@@ -1,28 +1,26 @@
 //! `cargo bench -p chinwag-benches --bench share`: the registry and the topics among 100 simulated
-//! nodes, with `--features peers` beside chitchat. Then deliveries on sockets beside one-way
-//! messages, and the growth of time and memory. A few minutes. `-- --quick` for smaller clusters
-//! and one round; `-- --json FILE` for every value.
+//! nodes. Then deliveries on sockets beside one-way messages, and the growth of time and memory. A
+//! few minutes. `-- --quick` for smaller clusters and one round; `-- --json FILE` for every value.
 
-#[cfg(feature = "peers")]
-#[path = "share/chitchat.rs"]
-mod chitchat;
-#[path = "share/simulated.rs"]
+pub mod child;
 mod simulated;
-#[path = "share/sockets.rs"]
 mod sockets;
 
 use std::error::Error;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use chinwag_benches::args::Common;
-use chinwag_benches::table::{Better, Role, Table};
 use clap::Parser;
 
-type Failure = Box<dyn Error + Send + Sync>;
+use crate::args::Common;
+use crate::table::{Better, Role, Table};
+
+/// An error that ends the bench.
+pub type Failure = Box<dyn Error + Send + Sync>;
 
 /// The time over which idle traffic is counted.
-const IDLE_TIME: Duration = Duration::from_secs(60);
+pub const IDLE_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Parser)]
 #[command(about = "The registry and the topics")]
@@ -33,30 +31,42 @@ struct Args {
 
 /// The figures of one cluster in virtual time.
 #[derive(Clone, Default)]
-struct Figures {
+pub struct Figures {
     /// Milliseconds until all nodes have a changed entry, for each round.
-    changed: Vec<f64>,
+    pub changed: Vec<f64>,
     /// Milliseconds until all nodes have dropped a killed member's entry, for each round.
-    killed: Vec<f64>,
+    pub killed: Vec<f64>,
     /// Bytes that each idle node sends in a second. The voters come first.
-    idle: Vec<f64>,
+    pub idle: Vec<f64>,
 }
 
-fn main() -> Result<(), Failure> {
+/// Another project that shares an entry of each node.
+pub struct Peer {
+    /// Its name in tables.
+    pub name: &'static str,
+    /// Measures a cluster, given the numbers of nodes and of rounds.
+    pub run: fn(u32, u32) -> Figures,
+}
+
+/// Runs the bench as the command line says. The program `child` must call [`child::main`].
+///
+/// # Errors
+/// A node does not start, or the child fails.
+pub fn main(peers: &[Peer], child: &Path) -> Result<(), Failure> {
     let Args { common } = Args::parse();
     let (nodes, rounds, time, scale) = match common {
         Common { test: true, .. } => (5, 1, Duration::from_millis(20), 100),
         Common { quick: true, .. } => (20, 1, Duration::from_millis(300), 10),
         _ => (100, 5, Duration::from_secs(1), 1),
     };
-    let mut tables = clusters(nodes, rounds);
+    let mut tables = clusters(peers, nodes, rounds);
     tables.push(sockets::run(rounds, time)?);
-    tables.extend(growth(rounds, scale)?);
+    tables.extend(growth(child, rounds, scale)?);
     common.report(tables);
     Ok(())
 }
 
-fn clusters(nodes: u32, rounds: u32) -> Vec<Table> {
+fn clusters(peers: &[Peer], nodes: u32, rounds: u32) -> Vec<Table> {
     let title = format!("An entry among {nodes} nodes, until all of them know");
     let mut news = Table::new("share-news", &title, "ms of virtual time", Better::Lower).about(
         "Each node has one entry. chinwag runs in its simulator, with latencies of 250 to 500 µs. \
@@ -77,13 +87,14 @@ fn clusters(nodes: u32, rounds: u32) -> Vec<Table> {
         }
     };
     add(Role::Main, "chinwag", simulated::run(nodes, rounds));
-    #[cfg(feature = "peers")]
-    add(Role::Peer, "chitchat, compressing", chitchat::run(nodes, rounds));
+    for peer in peers {
+        add(Role::Peer, peer.name, (peer.run)(nodes, rounds));
+    }
     vec![news, idle]
 }
 
-/// Runs `share-child` for each size, divided by `scale`.
-fn growth(rounds: u32, scale: u32) -> Result<[Table; 2], Failure> {
+/// Runs the program `child` for each size, divided by `scale`.
+fn growth(child: &Path, rounds: u32, scale: u32) -> Result<[Table; 2], Failure> {
     let about = "Two simulated nodes. One sets the entries, and the other watches them. Or one \
                  subscribes to the topics, one after another, and the other publishes to each.";
     let table = |id, title, unit| Table::new(id, title, unit, Better::Lower).about(about);
@@ -94,8 +105,7 @@ fn growth(rounds: u32, scale: u32) -> Result<[Table; 2], Failure> {
     {
         let count = count / scale;
         for _ in 0..rounds {
-            let mut child = Command::new(env!("CARGO_BIN_EXE_share-child"));
-            let output = child.args([kind, &count.to_string()]).output()?;
+            let output = Command::new(child).args([kind, &count.to_string()]).output()?;
             let text = String::from_utf8(output.stdout)?;
             let failure = || String::from_utf8_lossy(&output.stderr).into_owned();
             let (micros, bytes) = text.trim().split_once(' ').ok_or_else(failure)?;

@@ -1,7 +1,6 @@
-//! `cargo bench -p chinwag-benches --features peers --bench sim [-- --quick]`: how fast virtual
-//! clusters run in steady state, chinwag without oracles, chinwag with them, and foca on a bare
-//! event queue, in rounds that take turns, so that a busy host hurts all alike. A second table
-//! has the CPU time of a story without tokio, with tokio, and in turmoil.
+//! `cargo bench -p chinwag-benches --bench sim [-- --quick]`: how fast virtual clusters run in
+//! steady state, without oracles and with them. The rows take turns, so that a busy host slows all
+//! alike. A second table has the CPU time of a story without tokio and with it.
 //!
 //! `-- --json FILE` writes the figures down, `-- --test` only shows whether it runs.
 //!
@@ -15,21 +14,21 @@
     reason = "this is where time is measured"
 )]
 
-#[path = "sim/stories.rs"]
 mod stories;
 
 use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
-use chinwag_benches::args::Common;
-#[cfg(feature = "peers")]
-use chinwag_benches::cluster::{self, Foca, JOINS_FOR_MAX, Virtual};
-use chinwag_benches::table::{Better, Role, Table};
 use chinwag_core::membership::Config;
 use chinwag_lab::protocol::{Setup, World};
 use chinwag_sim::__internals::base::choices::Seeded;
 use chinwag_sim::__internals::fault::Plan;
 use clap::Parser;
+
+pub use self::stories::{HOSTS, Simulator, Work};
+use crate::args::Common;
+use crate::cluster::{JOINS_FOR_MAX, Virtual};
+use crate::table::{Better, Role, Table};
 
 const SECOND: u64 = 1_000_000_000;
 /// Between one node's start and the next's.
@@ -53,6 +52,23 @@ struct Args {
     nodes: NonZeroUsize,
     #[command(flatten)]
     common: Common,
+}
+
+/// The rows of other projects.
+#[derive(Default)]
+pub struct Peers {
+    /// Their clusters in steady state.
+    pub clusters: &'static [Kind],
+    /// Their simulators, which run the story.
+    pub simulators: &'static [Simulator],
+}
+
+/// Another project whose clusters run in virtual time.
+pub struct Kind {
+    /// Its name in tables.
+    pub name: &'static str,
+    /// Starts a cluster of so many nodes.
+    pub start: fn(u32) -> Box<dyn Virtual>,
 }
 
 struct Chinwag(World);
@@ -102,7 +118,8 @@ fn setup(nodes: usize, checks: bool) -> Setup {
 /// A row's role and name, and a function that runs its cluster for some nanoseconds.
 type Entrant = (Role, &'static str, Box<dyn FnMut(u64)>);
 
-fn main() {
+/// Runs the bench as the command line says.
+pub fn main(peers: &Peers) {
     let Args { mode, nodes, common } = Args::parse();
     if mode.is_some() {
         return join(nodes.get());
@@ -111,15 +128,15 @@ fn main() {
         Table::new("sim", "Steady state in virtual time", "node-seconds a second", Better::Higher);
     table = table.about(ABOUT).base("chinwag");
     for nodes in if common.test { &[5][..] } else { &[5, 50, 1_000] } {
-        steady(*nodes, common.quick || common.test, &mut table);
+        steady(peers.clusters, *nodes, common.quick || common.test, &mut table);
     }
     let (rounds, seconds) =
         if common.test { (1, 1) } else { (if common.quick { 3 } else { 11 }, 60) };
-    common.report(vec![table, stories::measure(rounds, seconds)]);
+    common.report(vec![table, stories::measure(peers.simulators, rounds, seconds)]);
 }
 
 /// Steady state at one size.
-fn steady(nodes: usize, is_quick: bool, table: &mut Table) {
+fn steady(peers: &[Kind], nodes: usize, is_quick: bool, table: &mut Table) {
     let mut entrants: Vec<Entrant> = Vec::new();
     let worlds = [("chinwag", Role::Main, false), ("chinwag, oracles", Role::Chinwag, true)];
     for (name, role, checks) in worlds {
@@ -128,15 +145,14 @@ fn steady(nodes: usize, is_quick: bool, table: &mut Table) {
         chinwag.run_for(SETTLES_FOR);
         entrants.push((role, name, Box::new(move |nanos| chinwag.run_for(nanos))));
     }
-    #[cfg(feature = "peers")]
-    {
-        let mut foca = cluster::Cluster::<Foca>::new(u32::try_from(nodes).expect("few"));
-        // foca has no digests, so a node that has missed a member asks again after 30 s.
-        while !foca.is_converged() && foca.now() < JOINS_FOR_MAX * SECOND {
-            foca.run_for(SECOND);
+    for peer in peers {
+        let mut cluster = (peer.start)(u32::try_from(nodes).expect("few"));
+        // A join can take long. In foca, a node that has missed a member asks again after 30 s.
+        while !cluster.is_converged() && cluster.now() < JOINS_FOR_MAX * SECOND {
+            cluster.run_for(SECOND);
         }
-        foca.run_for(SETTLES_FOR);
-        entrants.push((Role::Peer, "foca", Box::new(move |nanos| foca.run_for(nanos))));
+        cluster.run_for(SETTLES_FOR);
+        entrants.push((Role::Peer, peer.name, Box::new(move |nanos| cluster.run_for(nanos))));
     }
     let (rounds, node_seconds) = if is_quick { (3, 20_000) } else { (11, 200_000) };
     for _ in 0..rounds {

@@ -5,16 +5,16 @@
 //! sequential writer. Each replica's documents are counted afterwards, so a contender fails if it
 //! acknowledges writes that it has not stored.
 
+mod bench;
 pub mod bootstrap;
 mod contenders;
-#[cfg(feature = "peers")]
-mod datacake;
 pub mod filling;
 pub mod processes;
 pub mod watches;
 
 use std::error::Error;
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -22,21 +22,23 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use contenders::{Durable, Memory};
-
+pub use self::bench::main;
+use self::contenders::{Durable, Memory};
 use crate::table::{Better, Role, Table};
 
 /// The value of every document.
-const VALUE: [u8; 64] = *b"a small document of sixty-four bytes, as a counter or a session ";
+pub const VALUE: [u8; 64] = *b"a small document of sixty-four bytes, as a counter or a session ";
 /// The number of documents per batch.
 const BATCH: u64 = 1_000;
 /// The number of concurrent writers in [`Way::Writers`].
 const WRITERS: u64 = 64;
 /// The interval for polling replicas until they have all documents or [`PATIENCE`] has passed.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
-const PATIENCE: Duration = Duration::from_secs(30);
+pub const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// The longest wait for the replicas.
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
-type Fault = Box<dyn Error + Send + Sync>;
+/// An error that ends the bench.
+pub type Fault = Box<dyn Error + Send + Sync>;
 
 /// The extent of the measurements.
 pub struct Plan {
@@ -47,11 +49,13 @@ pub struct Plan {
 }
 
 /// Three replicas, written to through the first.
-trait Replicas: Send + Sync + Sized + 'static {
+pub trait Replicas: Send + Sync + Sized + 'static {
+    /// The name of their row.
     const NAME: &'static str;
     /// Whether writes wait for a disk. If so, the sequential workload makes fewer of them.
     const IS_DURABLE: bool;
 
+    /// Starts the replicas, and waits until they know each other.
     fn start() -> impl Future<Output = Result<Self, Fault>> + Send;
     /// Puts these keys in one call, at `All`.
     fn put_many(
@@ -62,6 +66,7 @@ trait Replicas: Send + Sync + Sized + 'static {
     fn put(&self, key: u64) -> impl Future<Output = Result<(), Fault>> + Send;
     /// Counts the keys below `keys` that each replica holds locally, and returns the minimum.
     fn held(&self, keys: u64) -> impl Future<Output = Result<u64, Fault>> + Send;
+    /// Stops the replicas.
     fn stop(self) -> impl Future<Output = ()> + Send;
 }
 
@@ -95,11 +100,23 @@ impl Way {
     }
 }
 
-/// One contender's rates by workload and round, in documents per second.
-struct Cells {
+/// One round of a contender. It returns the documents per second of each [`Way`].
+type Round = Pin<Box<dyn Future<Output = Result<Vec<f64>, Fault>>>>;
+
+/// A contender in the table of puts.
+#[derive(Clone, Copy)]
+pub struct Row {
     role: Role,
     name: &'static str,
-    rates: [Vec<f64>; 3],
+    /// Starts a round, which is quick if the argument is true.
+    round: fn(bool) -> Round,
+}
+
+impl Row {
+    /// Returns the row of the replicas `R`.
+    pub const fn of<R: Replicas>(role: Role) -> Self {
+        Self { role, name: R::NAME, round: |is_quick| Box::pin(round::<R>(is_quick)) }
+    }
 }
 
 const ABOUT: &str = "Documents of 64 bytes a second that three replicas on loopback, in one \
@@ -112,62 +129,51 @@ const ABOUT: &str = "Documents of 64 bytes a second that three replicas on loopb
 ///
 /// # Errors
 /// When a contender fails, or has less than it acknowledged.
-pub fn run(plan: &Plan) -> Result<Table, Fault> {
+pub fn run(plan: &Plan, peers: &[Row]) -> Result<Table, Fault> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let cells = runtime.block_on(measure(plan))?;
+    let rows =
+        [&[Row::of::<Memory>(Role::Main), Row::of::<Durable>(Role::Chinwag)], peers].concat();
     let mut table =
         Table::new("store-puts", "Puts on three replicas", "documents a second", Better::Higher)
             .about(ABOUT)
             .base(Memory::NAME);
-    for Cells { role, name, rates } in cells {
-        for (way, rates) in Way::EVERY.into_iter().zip(rates) {
-            table.add(role, name, &way.name(), rates);
+
+    // The contenders alternate, so that a slowdown of the host affects all of them.
+    for _ in 0..plan.rounds {
+        for row in &rows {
+            let rates = runtime.block_on((row.round)(plan.is_quick))?;
+            for (way, rate) in Way::EVERY.into_iter().zip(rates) {
+                table.cell(row.role, row.name, &way.name()).push(rate);
+            }
         }
     }
     Ok(table)
 }
 
-async fn measure(plan: &Plan) -> Result<Vec<Cells>, Fault> {
-    let mut cells = vec![Cells::of::<Memory>(Role::Main), Cells::of::<Durable>(Role::Chinwag)];
-    #[cfg(feature = "peers")]
-    cells.push(Cells::of::<datacake::Datacake>(Role::Peer));
-    // The contenders alternate, so that a slowdown of the host affects all of them.
-    for _ in 0..plan.rounds {
-        cells[0].round::<Memory>(plan).await?;
-        cells[1].round::<Durable>(plan).await?;
-        #[cfg(feature = "peers")]
-        cells[2].round::<datacake::Datacake>(plan).await?;
-    }
-    Ok(cells)
-}
+async fn round<R: Replicas>(is_quick: bool) -> Result<Vec<f64>, Fault> {
+    let replicas = Arc::new(R::start().await?);
+    // Open the connections and warm up.
+    replicas.put_many(0..BATCH).await?;
 
-impl Cells {
-    fn of<R: Replicas>(role: Role) -> Self {
-        Self { role, name: R::NAME, rates: [const { Vec::new() }; 3] }
-    }
-
-    async fn round<R: Replicas>(&mut self, plan: &Plan) -> Result<(), Fault> {
-        let replicas = Arc::new(R::start().await?);
-        // Open the connections and warm up.
-        replicas.put_many(0..BATCH).await?;
-        let mut next = BATCH;
-        for (way, rates) in Way::EVERY.into_iter().zip(&mut self.rates) {
-            let documents = way.documents(R::IS_DURABLE, plan.is_quick);
-            let begun = Instant::now();
-            write(&replicas, way, next..next + documents).await?;
-            rates.push(documents as f64 / begun.elapsed().as_secs_f64());
-            next += documents;
-        }
+    let mut next = BATCH;
+    let mut rates = Vec::new();
+    for way in Way::EVERY {
+        let documents = way.documents(R::IS_DURABLE, is_quick);
         let begun = Instant::now();
-        while replicas.held(next).await? < next {
-            if begun.elapsed() > PATIENCE {
-                return Err(format!("{}: a replica lacks what it acknowledged", R::NAME).into());
-            }
-            sleep(LOOK_EVERY).await;
-        }
-        Arc::into_inner(replicas).ok_or("a writer is left")?.stop().await;
-        Ok(())
+        write(&replicas, way, next..next + documents).await?;
+        rates.push(documents as f64 / begun.elapsed().as_secs_f64());
+        next += documents;
     }
+
+    let begun = Instant::now();
+    while replicas.held(next).await? < next {
+        if begun.elapsed() > PATIENCE {
+            return Err(format!("{}: a replica lacks what it acknowledged", R::NAME).into());
+        }
+        sleep(LOOK_EVERY).await;
+    }
+    Arc::into_inner(replicas).ok_or("a writer is left")?.stop().await;
+    Ok(rates)
 }
 
 async fn write<R: Replicas>(

@@ -1,4 +1,5 @@
-//! `cargo bench -p raft-kv --features etcd --bench etcd`: `Replicated` beside the `etcd` in `PATH`.
+//! `cargo bench --manifest-path benches/peers/etcd/Cargo.toml`: `Replicated` beside the `etcd` in
+//! `PATH`.
 //!
 //! Each side is three processes on loopback with default settings, and gets values of 100 bytes
 //! over one connection to its leader. The sides take turns. It needs Linux.

@@ -1,26 +1,24 @@
-//! Clusters in virtual time. chinwag runs in its simulator. The simulator cannot run the machines
-//! of other projects, so [`Cluster`] drives those on the simulator's queue and network.
+//! Other projects' clusters in virtual time. chinwag's simulator cannot run their machines, so
+//! [`Cluster`] drives those on the simulator's queue and network.
 //!
 //! ```text
-//!   Chinwag     the simulator's world
 //!   Cluster<M>  -- events, in order of time -->  M: Machine   (foca, kinship)
 //!       ^                                           |
 //!       +---- Net: parcels, alarms, deaths <--------+
 //!   Chitchat    tasks on a runtime with virtual time, since its machine needs its tasks
 //! ```
 
-mod chinwag;
-#[cfg(feature = "peers")]
 mod chitchat;
 mod faults;
-#[cfg(feature = "peers")]
 mod foca;
-#[cfg(feature = "peers")]
 mod kinship;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use chinwag_benches::cluster::{
+    Death, Ending, LOSES_FROM, SEEDS, START_EVERY, Sent, Virtual, loss,
+};
 use chinwag_lab::timers::Timers;
 use chinwag_sim::__internals::base::choices::Seeded;
 use chinwag_sim::__internals::base::host::HostId;
@@ -29,24 +27,11 @@ use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::network::{LATENCY_MIN, Network, StreamFate};
 use chinwag_sim::fault::Fault;
 
-pub use self::chinwag::Chinwag;
-#[cfg(feature = "peers")]
 pub use self::chitchat::Chitchat;
-pub use self::faults::{Death, Ending, LOSES_FROM, Notice};
-use self::faults::{Hosts, loss};
-#[cfg(feature = "peers")]
+use self::faults::Hosts;
+pub use self::faults::Notice;
 pub use self::foca::Foca;
-#[cfg(feature = "peers")]
 pub use self::kinship::Kinship;
-
-/// One second, in nanoseconds.
-pub const SECOND: u64 = 1_000_000_000;
-/// The number of seeds. They are the first nodes of the cluster.
-pub const SEEDS: u32 = 3;
-/// Seconds of virtual time that a cluster gets to converge.
-pub const JOINS_FOR_MAX: u64 = 1_800;
-/// The interval between node starts, in nanoseconds.
-const START_EVERY: u64 = SECOND / 1_000;
 
 /// One node's machine. Its driver is the [`Cluster`].
 pub trait Machine: Sized {
@@ -106,29 +91,6 @@ pub struct Net<M: Machine> {
     hosts: Hosts,
 }
 
-/// The traffic that all nodes have sent.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Sent {
-    /// The number of datagrams sent.
-    pub datagrams: u64,
-    /// The total length of the datagrams sent, in bytes.
-    pub datagram_bytes: u64,
-    /// The total length of the stream payloads sent, in bytes.
-    pub stream_bytes: u64,
-}
-
-impl Sent {
-    /// Returns the traffic that was added after the reading `then`.
-    #[must_use]
-    pub fn since(self, then: Self) -> Self {
-        Self {
-            datagrams: self.datagrams - then.datagrams,
-            datagram_bytes: self.datagram_bytes - then.datagram_bytes,
-            stream_bytes: self.stream_bytes - then.stream_bytes,
-        }
-    }
-}
-
 impl<M: Machine> Net<M> {
     /// Nanoseconds since the cluster began.
     pub fn now(&self) -> u64 {
@@ -177,27 +139,6 @@ impl<M: Machine> Net<M> {
         buffer.clear();
         self.spares.push(buffer);
     }
-}
-
-/// A cluster in virtual time.
-pub trait Virtual {
-    /// Runs the cluster for `span` nanoseconds of virtual time.
-    fn run_for(&mut self, span: u64);
-
-    /// Returns the nanoseconds since the cluster began.
-    fn now(&self) -> u64;
-
-    /// Returns whether all nodes have started and see each other, ignoring stopped nodes.
-    fn is_converged(&self) -> bool;
-
-    /// Returns the traffic sent so far.
-    fn sent(&self) -> Sent;
-
-    /// Stops a node permanently, and returns the number of remaining nodes.
-    fn end(&mut self, node: u32, ending: Ending) -> usize;
-
-    /// The deaths that were declared since this was called last. The first call begins the record.
-    fn take_deaths(&mut self) -> Vec<Death>;
 }
 
 /// A cluster of machines on a bare event queue.
@@ -369,7 +310,6 @@ impl<M: Machine> Virtual for Cluster<M> {
 }
 
 /// Returns the addresses of the seeds that start before `node`.
-#[cfg(feature = "peers")]
 fn seeds(node: u32) -> Vec<SocketAddr> {
     (0..SEEDS.min(node)).map(addr).collect()
 }

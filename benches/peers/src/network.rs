@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chinwag_benches::network::{
+    Arrivals, CHUNK_LEN, Case, Ends, Health, MEMBERS, Peer, percent_bad, small_call_time,
+};
 use http::uri::PathAndQuery;
 use tonic::body::Body;
 use tonic::transport::server::TcpIncoming;
@@ -12,15 +15,20 @@ use tonic::{Request, Response, Status, client, server};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-use crate::path::Ends;
-use crate::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, percent_bad, small_call_time};
+/// The row of the bench `network`.
+pub const PEERS: &[Peer] = &[Peer {
+    name: "tonic",
+    far: |ends, time| Box::pin(far(ends, time)),
+    beside_bulk: |ends, callers, time| Box::pin(beside_bulk(ends, callers, time)),
+    sick: |case, time| Box::pin(sick(case, time)),
+}];
 
 const DOWNLOAD: &str = "/bench.Member/Download";
 const UPLOAD: &str = "/bench.Member/Upload";
 const WORK: &str = "/bench.Member/Work";
 
 /// Returns how many chunks of a stream arrive in one round trip.
-pub(crate) async fn far(ends: Ends, time: Duration) -> f64 {
+async fn far(ends: Ends, time: Duration) -> f64 {
     let mut client = client::Grpc::new(connect(&ends).await);
     client.ready().await.expect("connected");
     let (path, codec) = (PathAndQuery::from_static(DOWNLOAD), ProstCodec::<(), Bytes>::default());
@@ -39,7 +47,7 @@ pub(crate) async fn far(ends: Ends, time: Duration) -> f64 {
 }
 
 /// Returns the milliseconds of a small call beside `callers` that make large ones.
-pub(crate) async fn beside_bulk(ends: Ends, callers: usize, time: Duration) -> f64 {
+async fn beside_bulk(ends: Ends, callers: usize, time: Duration) -> f64 {
     let channel = connect(&ends).await;
     let upload = move |body| {
         let mut client = client::Grpc::new(channel.clone());
@@ -61,7 +69,7 @@ async fn connect(ends: &Ends) -> Channel {
 }
 
 /// Returns the percentage of bad calls in this `case`.
-pub(crate) async fn sick(case: Case, time: Duration) -> f64 {
+async fn sick(case: Case, time: Duration) -> f64 {
     let members = (1..=MEMBERS).map(|id| serve(([127, 0, 0, 1], 0).into(), case.health_of(id)));
     let channel = Channel::balance_list(members.map(endpoint));
     let call = || {

@@ -3,11 +3,15 @@
 use std::cell::RefCell;
 use std::hint::black_box;
 
+use chinwag_benches::harness::{Entrant, prepared};
+use chinwag_benches::secure::{DATAGRAM, Peer};
+use chinwag_benches::table::Role;
 use kinship_proto::{Codec, Key, Limits, Message, NONCE_LEN, NodeId, PacketKind, UserMessage};
 
-use super::{DATAGRAM, names};
-use crate::harness::{Entrant, prepared};
-use crate::table::Role;
+/// The row of the bench `secure`.
+pub const PEERS: &[Peer] = &[Peer { sealing, opening }];
+
+const NAME: &str = "kinship";
 
 fn codec() -> Codec {
     let codec = Codec::encrypted(b"demo", Limits::default(), vec![Key::from_bytes([7; 32])]);
@@ -32,18 +36,18 @@ fn seal(codec: &Codec, count: u64, out: &mut Vec<u8>) {
     sealed.expect("it fits");
 }
 
-pub(super) fn sealing() -> Entrant<'static> {
+fn sealing() -> Entrant<'static> {
     let (codec, mut count, mut out) = (codec(), 0, Vec::with_capacity(2 * DATAGRAM));
-    Entrant::new(Role::Peer, names::KINSHIP, move || {
+    Entrant::new(Role::Peer, NAME, move || {
         count += 1;
         seal(&codec, count, &mut out);
         black_box(&out);
     })
 }
 
-pub(super) fn opening() -> Entrant<'static> {
+fn opening() -> Entrant<'static> {
     let (codec, mut sealed) = (codec(), 0);
-    Entrant::timed(Role::Peer, names::KINSHIP, move |count| {
+    Entrant::timed(Role::Peer, NAME, move |count| {
         let prepare = || {
             let mut datagram = Vec::new();
             sealed += 1;

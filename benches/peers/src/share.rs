@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chinwag_benches::share::{Figures, IDLE_TIME, Peer};
 use chitchat::transport::ChannelTransport;
 use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, ProtocolVersion,
@@ -10,9 +11,10 @@ use chitchat::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::{Figures, IDLE_TIME};
+/// The row of the bench `share`.
+pub const PEERS: &[Peer] = &[Peer { name: "chitchat, compressing", run }];
 
-pub(crate) fn run(nodes: u32, rounds: u32) -> Figures {
+fn run(nodes: u32, rounds: u32) -> Figures {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_time().start_paused(true).build().expect("it needs no sockets");
     runtime.block_on(measure(nodes, rounds))

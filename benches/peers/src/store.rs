@@ -4,6 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::time::Duration;
 
+use chinwag_benches::store::{Fault, LOOK_EVERY, PATIENCE, Replicas, Row, VALUE};
+use chinwag_benches::table::Role;
 use datacake_eventual_consistency::test_utils::MemStore;
 use datacake_eventual_consistency::{
     EventuallyConsistentStore, EventuallyConsistentStoreExtension, ReplicatorKeyspaceHandle,
@@ -12,11 +14,12 @@ use datacake_node::{
     ConnectionConfig, Consistency, DCAwareSelector, DatacakeNode, DatacakeNodeBuilder,
 };
 
-use super::{Fault, PATIENCE, Replicas, VALUE};
+/// The row of the bench `store`.
+pub const PEERS: &[Row] = &[Row::of::<Datacake>(Role::Peer)];
 
 const KEYSPACE: &str = "bench";
 
-pub(super) struct Datacake {
+struct Datacake {
     nodes: Vec<(DatacakeNode, EventuallyConsistentStore<MemStore>)>,
     keyspace: ReplicatorKeyspaceHandle<MemStore>,
 }
@@ -104,7 +107,7 @@ impl Datacake {
             if begun.elapsed() > PATIENCE {
                 return Err("the replicas do not find each other".into());
             }
-            tokio::time::sleep(super::LOOK_EVERY).await;
+            tokio::time::sleep(LOOK_EVERY).await;
         }
         Ok(())
     }

@@ -1,15 +1,16 @@
-//! `cargo bench -p chinwag-benches --features peers --bench detection [-- --quick] [--json FILE]`:
-//! the time to detect failed members, and false deaths on a lossy network, for chinwag and other
-//! projects. It uses virtual time, so a busy host does not change the results.
+//! `cargo bench -p chinwag-benches --bench detection [-- --quick] [--json FILE]`: the time to
+//! detect failed members, and false deaths on a lossy network. It uses virtual time, so a busy host
+//! does not change the results.
 
-use chinwag_benches::args::Common;
-use chinwag_benches::cluster::{self, Ending, Virtual};
-use chinwag_benches::detection::{
-    DetectionTimes, KNOWN_FOR_MAX, end_nodes, end_together, leave_alone, percentile,
-};
-use chinwag_benches::table::{Better, Role, Table, figure};
 use chinwag_core::membership::Config;
 use clap::Parser;
+
+use super::{
+    Calm, DetectionTimes, KNOWN_FOR_MAX, end_nodes, end_together, leave_alone, percentile,
+};
+use crate::args::Common;
+use crate::cluster::{self, Ending, Virtual};
+use crate::table::{Better, Role, Table, figure};
 
 #[derive(Parser)]
 #[command(about = "Failure detection, beside other projects")]
@@ -19,18 +20,21 @@ struct Args {
 }
 
 /// A project in the comparison.
-struct Kind {
-    name: &'static str,
-    role: Role,
+#[derive(Clone, Copy)]
+pub struct Kind {
+    /// Its name in tables.
+    pub name: &'static str,
+    /// Its role in the comparison.
+    pub role: Role,
     /// The largest cluster size. Larger clusters would take minutes.
-    nodes_max: u32,
+    pub nodes_max: u32,
     /// Whether its nodes have connections, on which they could notice that a process has ended.
-    has_connections: bool,
+    pub has_connections: bool,
     /// Starts a cluster, given the number of nodes, the loss in percent and the seed.
-    start: fn(u32, u32, u64) -> Box<dyn Virtual>,
+    pub start: fn(u32, u32, u64) -> Box<dyn Virtual>,
 }
 
-const KINDS: &[Kind] = &[
+const CHINWAG: &[Kind] = &[
     Kind {
         name: "chinwag",
         role: Role::Main,
@@ -49,34 +53,6 @@ const KINDS: &[Kind] = &[
             Box::new(cluster::Chinwag::with_loss(nodes, Config::fast(), loss, seed))
         },
     },
-    #[cfg(feature = "peers")]
-    Kind {
-        name: "foca",
-        role: Role::Peer,
-        nodes_max: u32::MAX,
-        has_connections: false,
-        start: |nodes, loss, seed| {
-            Box::new(cluster::Cluster::<cluster::Foca>::new(nodes).with_loss(loss, seed))
-        },
-    },
-    #[cfg(feature = "peers")]
-    Kind {
-        name: "kinship",
-        role: Role::Peer,
-        nodes_max: u32::MAX,
-        has_connections: true,
-        start: |nodes, loss, seed| {
-            Box::new(cluster::Cluster::<cluster::Kinship>::new(nodes).with_loss(loss, seed))
-        },
-    },
-    #[cfg(feature = "peers")]
-    Kind {
-        name: "chitchat",
-        role: Role::Peer,
-        nodes_max: 256,
-        has_connections: false,
-        start: |nodes, loss, _| Box::new(cluster::Chitchat::with_loss(nodes, false, loss)),
-    },
 ];
 
 const CLUSTERS: &str = "Clusters run in virtual time, with latencies of 250 to 500 µs (twice that \
@@ -84,7 +60,8 @@ const CLUSTERS: &str = "Clusters run in virtual time, with latencies of 250 to 5
     `fast()`) and kinship, and `Config::new_lan` for foca. chitchat has its default detector and \
     gossips once a second, as in Quickwit. ";
 
-fn main() {
+/// Runs the bench as the command line says.
+pub fn main(peers: &[Kind]) {
     let Args { common } = Args::parse();
     let (sizes, count): (&[u32], usize) = match (common.test, common.quick) {
         (true, _) => (&[8], 1),
@@ -92,14 +69,16 @@ fn main() {
         _ => (&[32, 256, 1_000], 12),
     };
     let (nodes, seconds, runs) = if common.test { (8, 5, 1) } else { (128, 120, 3) };
-    let mut tables = ends(sizes, count);
-    tables.extend(outages(if common.test { &OUTAGES[..2] } else { &OUTAGES }, count));
-    tables.extend(losses(nodes, seconds, if common.quick { 1 } else { runs }));
+    let kinds = [CHINWAG, peers].concat();
+
+    let mut tables = ends(&kinds, sizes, count);
+    tables.extend(outages(&kinds, if common.test { &OUTAGES[..2] } else { &OUTAGES }, count));
+    tables.extend(losses(&kinds, nodes, seconds, if common.quick { 1 } else { runs }));
     common.report(tables);
 }
 
 /// Returns four tables: the times until half and all members detect a lost host or killed process.
-fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
+fn ends(kinds: &[Kind], sizes: &[u32], count: usize) -> Vec<Table> {
     let counted = format!(
         "{count} members fail in turn. A failure that is still unknown after {KNOWN_FOR_MAX} s \
             counts as {KNOWN_FOR_MAX} s."
@@ -120,7 +99,7 @@ fn ends(sizes: &[u32], count: usize) -> Vec<Table> {
         table("killed-all", "A process is killed: until all others know", &killed),
     ];
     for &nodes in sizes {
-        for kind in KINDS.iter().filter(|kind| nodes <= kind.nodes_max) {
+        for kind in kinds.iter().filter(|kind| nodes <= kind.nodes_max) {
             let endings: &[Ending] = match kind.has_connections {
                 true => &[Ending::Vanished, Ending::Killed],
                 false => &[Ending::Vanished],
@@ -157,7 +136,7 @@ const OUTAGES: [(u32, u32); 6] = [(1, 3), (2, 3), (3, 5), (4, 5), (6, 7), (33, 1
 
 /// Returns two tables: the times until all survivors know of several lost hosts, and of several
 /// killed processes. Each figure comes from `runs` clusters.
-fn outages(sizes: &[(u32, u32)], runs: usize) -> Vec<Table> {
+fn outages(kinds: &[Kind], sizes: &[(u32, u32)], runs: usize) -> Vec<Table> {
     let about = format!(
         "{CLUSTERS}Random members of {runs} clusters fail at the same moment. A failure that is \
             still unknown after {KNOWN_FOR_MAX} s counts as {KNOWN_FOR_MAX} s."
@@ -170,7 +149,7 @@ fn outages(sizes: &[(u32, u32)], runs: usize) -> Vec<Table> {
         let table = Table::new(id, title, "seconds", Better::Lower);
         let mut table = table.about(&about).base("chinwag");
         for &(lost, nodes) in sizes {
-            for kind in KINDS {
+            for kind in kinds {
                 let ending = if kind.has_connections { ending } else { Ending::Vanished };
                 let run = |seed| {
                     let mut cluster = (kind.start)(nodes, 0, seed);
@@ -190,7 +169,7 @@ fn outages(sizes: &[(u32, u32)], runs: usize) -> Vec<Table> {
 const LOSS: u32 = 20;
 
 /// Two tables: false deaths, and bytes, on a network that loses a fifth of all datagrams.
-fn losses(nodes: u32, seconds: u64, runs: u64) -> Vec<Table> {
+fn losses(kinds: &[Kind], nodes: u32, seconds: u64, runs: u64) -> Vec<Table> {
     let about = format!(
         "{CLUSTERS}All members live, but {LOSS} of 100 datagrams are lost: those of chitchat from \
             the start, those of the others after 30 s, when all have joined. A packet of a stream \
@@ -213,11 +192,11 @@ fn losses(nodes: u32, seconds: u64, runs: u64) -> Vec<Table> {
     .about(&about)
     .base("chinwag");
     let group = format!("{nodes} nodes");
-    for kind in KINDS {
+    for kind in kinds {
         let calm: Vec<_> = (1..=runs)
             .map(|seed| leave_alone(&mut *(kind.start)(nodes, LOSS, seed), nodes, seconds))
             .collect();
-        let of = |pick: fn(&chinwag_benches::detection::Calm) -> f64| calm.iter().map(pick);
+        let of = |pick: fn(&Calm) -> f64| calm.iter().map(pick);
         deaths.add(kind.role, kind.name, &group, of(|calm| calm.deaths as f64).collect());
         bytes.add(kind.role, kind.name, &group, of(|calm| calm.bytes).collect());
     }

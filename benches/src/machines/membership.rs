@@ -211,6 +211,7 @@ pub fn at(nanos: u64) -> Now {
 }
 
 /// Returns the address of member `id`.
+#[inline]
 pub fn addr(id: u64) -> SocketAddr {
     let [.., a, b, c] = id.to_be_bytes();
     SocketAddr::from((Ipv4Addr::new(10, a, b, c), 7_000))

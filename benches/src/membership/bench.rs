@@ -1,18 +1,36 @@
-//! `cargo bench -p chinwag-benches --features peers --bench membership [-- --quick] [--json FILE]`:
-//! chinwag's membership beside that of other projects. First comes one machine of each, with
-//! scripted peers, and then clusters of them in virtual time.
+//! `cargo bench -p chinwag-benches --bench membership [-- --quick] [--json FILE]`: first comes one
+//! machine of each project, with scripted peers, and then clusters of them in virtual time.
 
 use std::cell::RefCell;
 use std::hint::black_box;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use chinwag_benches::cluster::{self, JOINS_FOR_MAX, SECOND, Sent, Virtual};
-use chinwag_benches::harness::{Entrant, Harness, cpu_time, prepared};
-use chinwag_benches::membership::{Machine, Make, UPDATES};
-use chinwag_benches::table::{Better, Role, Table, figure};
+use super::{Machine, Make, UPDATES};
+use crate::cluster::{self, JOINS_FOR_MAX, SECOND, Sent, Virtual};
+use crate::harness::{Entrant, Harness, cpu_time, prepared};
+use crate::table::{Better, Role, Table, figure};
 
-fn main() {
+/// The rows of other projects.
+#[derive(Default)]
+pub struct Peers {
+    /// Their single machines.
+    pub makes: &'static [Make],
+    /// Their clusters.
+    pub clusters: &'static [Kind],
+}
+
+impl Peers {
+    /// Returns chinwag's machine, and then those of the peers.
+    pub(crate) fn every_make(&self) -> Vec<Make> {
+        [&[Make::CHINWAG], self.makes].concat()
+    }
+}
+
+/// Runs the bench as the command line says. The program `child` must call
+/// [`child::main`](super::child::main) with the same peers.
+pub fn main(peers: &Peers, child: &Path) {
     let (common, mut harness) = Harness::from_args();
     let members: &[u64] = if common.test { &[100] } else { &[100, 1_000, 10_000] };
     let nodes: &[u32] = match (common.test, common.quick) {
@@ -20,13 +38,16 @@ fn main() {
         (_, true) => &[32, 128],
         _ => &[32, 256, 1_000],
     };
+    let makes = peers.every_make();
+    let kinds = [&[CHINWAG], peers.clusters].concat();
+
     let mut tables = vec![
-        update(members, &mut harness, false),
-        update(members, &mut harness, true),
-        ping(members, &mut harness),
-        heap(members),
+        update(&makes, members, &mut harness, false),
+        update(&makes, members, &mut harness, true),
+        ping(&makes, members, &mut harness),
+        heap(&makes, members, child),
     ];
-    tables.extend(clusters(nodes, &mut harness));
+    tables.extend(clusters(&kinds, nodes, &mut harness));
     common.report(tables);
 }
 
@@ -43,7 +64,7 @@ fn group(count: u64, of: &str) -> String {
 }
 
 /// Measures the nanoseconds per update.
-fn update(members: &[u64], harness: &mut Harness, is_new: bool) -> Table {
+fn update(makes: &[Make], members: &[u64], harness: &mut Harness, is_new: bool) -> Table {
     let (id, title, about) = match is_new {
         false => ("membership-known", "An update that says what is known", KNOWN),
         true => ("membership-new", "An update that changes a record", NEW),
@@ -51,7 +72,7 @@ fn update(members: &[u64], harness: &mut Harness, is_new: bool) -> Table {
     let mut table =
         Table::new(id, title, "ns an update", Better::Lower).about(about).base("chinwag");
     for &members in members {
-        let entrants = Make::EVERY.iter().map(|make| {
+        let entrants = makes.iter().map(|make| {
             let machine = make.start(members);
             if is_new { new(*make, machine, members) } else { known(*make, machine, members) }
         });
@@ -64,7 +85,7 @@ fn known<'a>(make: Make, mut machine: Box<dyn Machine>, members: u64) -> Entrant
     let datagrams = (0..members / UPDATES).map(|at| machine.updates(at * UPDATES, 0));
     let datagrams: Vec<Vec<u8>> = datagrams.collect();
     let mut at = 0;
-    Entrant::new(make.role(), make.name(), move || {
+    Entrant::new(make.role, make.name, move || {
         at = (at + 1) % datagrams.len();
         machine.hear(black_box(&datagrams[at]));
     })
@@ -73,7 +94,7 @@ fn known<'a>(make: Make, mut machine: Box<dyn Machine>, members: u64) -> Entrant
 fn new<'a>(make: Make, machine: Box<dyn Machine>, members: u64) -> Entrant<'a> {
     let machine = RefCell::new(machine);
     let mut next = members;
-    Entrant::timed(make.role(), make.name(), move |count| {
+    Entrant::timed(make.role, make.name, move |count| {
         let prepare = || {
             let incarnation =
                 u32::try_from(next / members).expect("a bench does not run for so long");
@@ -86,16 +107,16 @@ fn new<'a>(make: Make, machine: Box<dyn Machine>, members: u64) -> Entrant<'a> {
 }
 
 /// Nanoseconds from a ping to its answer.
-fn ping(members: &[u64], harness: &mut Harness) -> Table {
+fn ping(makes: &[Make], members: &[u64], harness: &mut Harness) -> Table {
     let about = "The same machine is pinged and answers, with no news to pass on: half of what a \
         node does in an idle second.";
     let mut table = Table::new("membership-ping", "A ping, answered", "ns", Better::Lower);
     table = table.about(about).base("chinwag");
     for &members in members {
-        let entrants = Make::EVERY.iter().map(|make| {
+        let entrants = makes.iter().map(|make| {
             let mut machine = make.start(members);
             let ping = machine.ping();
-            Entrant::new(make.role(), make.name(), move || {
+            Entrant::new(make.role, make.name, move || {
                 black_box(machine.answer(black_box(&ping)));
             })
         });
@@ -105,7 +126,7 @@ fn ping(members: &[u64], harness: &mut Harness) -> Table {
 }
 
 /// Heap bytes for each known member.
-fn heap(members: &[u64]) -> Table {
+fn heap(makes: &[Make], members: &[u64], child: &Path) -> Table {
     let about = "A machine's heap beyond that of a machine with 20 members, for each further \
         member, counted in a process of its own. Spare capacity counts when it is allocated, so \
         small sizes can look cheap. A member is what each \
@@ -114,73 +135,42 @@ fn heap(members: &[u64]) -> Table {
     let mut table = Table::new("membership-heap", "Memory of a member", "bytes", Better::Lower);
     table = table.about(about).base("chinwag");
     for &members in members {
-        for make in Make::EVERY {
-            let child = env!("CARGO_BIN_EXE_membership-child");
-            let output = Command::new(child).args([make.name(), &members.to_string()]).output();
+        for make in makes {
+            let output = Command::new(child).args([make.name, &members.to_string()]).output();
             let output = output.expect("cargo has built it");
             let bytes = String::from_utf8_lossy(&output.stdout).trim().parse();
-            let bytes = bytes
-                .unwrap_or_else(|_| panic!("{child}: {}", String::from_utf8_lossy(&output.stderr)));
-            table.add(make.role(), make.name(), &group(members, "members"), vec![bytes]);
+            let bytes = bytes.unwrap_or_else(|_| {
+                panic!("{}: {}", child.display(), String::from_utf8_lossy(&output.stderr))
+            });
+            table.add(make.role, make.name, &group(members, "members"), vec![bytes]);
         }
     }
     table
 }
 
-/// A project in the comparison.
-struct Kind {
-    name: &'static str,
-    role: Role,
+/// A project whose clusters are compared.
+#[derive(Clone, Copy)]
+pub struct Kind {
+    /// Its name in tables.
+    pub name: &'static str,
+    /// Its role in the comparison.
+    pub role: Role,
     /// The largest cluster size. Larger clusters would take minutes.
-    nodes_max: u32,
+    pub nodes_max: u32,
     /// The seconds to wait for gossip about the joins to end. Idle bytes are then counted for the
     /// same time.
-    settles_for: u64,
-    start: fn(u32) -> Box<dyn Virtual>,
+    pub settles_for: u64,
+    /// Starts a cluster of so many nodes.
+    pub start: fn(u32) -> Box<dyn Virtual>,
 }
 
-const KINDS: &[Kind] = &[
-    Kind {
-        name: "chinwag",
-        role: Role::Main,
-        nodes_max: u32::MAX,
-        settles_for: 120,
-        start: |nodes| Box::new(cluster::Chinwag::new(nodes)),
-    },
-    #[cfg(feature = "peers")]
-    Kind {
-        name: "foca",
-        role: Role::Peer,
-        nodes_max: u32::MAX,
-        settles_for: 120,
-        start: |nodes| Box::new(cluster::Cluster::<cluster::Foca>::new(nodes)),
-    },
-    #[cfg(feature = "peers")]
-    Kind {
-        name: "kinship",
-        role: Role::Peer,
-        nodes_max: u32::MAX,
-        settles_for: 120,
-        start: |nodes| Box::new(cluster::Cluster::<cluster::Kinship>::new(nodes)),
-    },
-    #[cfg(feature = "peers")]
-    Kind {
-        name: "chitchat",
-        role: Role::Peer,
-        nodes_max: 256,
-        // chitchat's traffic per second is constant from the start.
-        settles_for: 5,
-        start: |nodes| Box::new(cluster::Chitchat::new(nodes, false)),
-    },
-    #[cfg(feature = "peers")]
-    Kind {
-        name: "chitchat, compressing",
-        role: Role::Peer,
-        nodes_max: 256,
-        settles_for: 5,
-        start: |nodes| Box::new(cluster::Chitchat::new(nodes, true)),
-    },
-];
+const CHINWAG: Kind = Kind {
+    name: "chinwag",
+    role: Role::Main,
+    nodes_max: u32::MAX,
+    settles_for: 120,
+    start: |nodes| Box::new(cluster::Chinwag::new(nodes)),
+};
 
 const CLUSTERS: &str = "Whole clusters run on one thread in virtual time, with each project's LAN \
     settings, latencies of 250 to 500 µs (twice that on streams) and no faults. The event queue's \
@@ -188,7 +178,7 @@ const CLUSTERS: &str = "Whole clusters run on one thread in virtual time, with e
     centre in its metadata. chitchat gossips once a second, on tokio with virtual time and no \
     sockets; its optional newer format compresses digests. ";
 
-fn clusters(sizes: &[u32], harness: &mut Harness) -> Vec<Table> {
+fn clusters(kinds: &[Kind], sizes: &[u32], harness: &mut Harness) -> Vec<Table> {
     let table = |id: &str, title: &str, unit: &str, about: &str| {
         Table::new(id, title, unit, Better::Lower)
             .about(&format!("{CLUSTERS}{about}"))
@@ -229,7 +219,7 @@ fn clusters(sizes: &[u32], harness: &mut Harness) -> Vec<Table> {
     datagrams.about.push_str(settled);
     for &nodes in sizes {
         let group = group(u64::from(nodes), "nodes");
-        let joined = join(&mut tables, nodes, if nodes < 1_000 { 3 } else { 1 });
+        let joined = join(&mut tables, kinds, nodes, if nodes < 1_000 { 3 } else { 1 });
         let mut entrants = Vec::new();
         for (kind, mut cluster) in joined {
             cluster.run_for(kind.settles_for * SECOND);
@@ -253,13 +243,18 @@ struct Joins {
 }
 
 /// Measures the join of each kind of cluster in turn, and returns the clusters that converged.
-fn join(tables: &mut Joins, nodes: u32, rounds: usize) -> Vec<(&'static Kind, Box<dyn Virtual>)> {
+fn join(
+    tables: &mut Joins,
+    kinds: &[Kind],
+    nodes: u32,
+    rounds: usize,
+) -> Vec<(Kind, Box<dyn Virtual>)> {
     let group = group(u64::from(nodes), "nodes");
-    let mut cpu = vec![Vec::new(); KINDS.len()];
+    let mut cpu = vec![Vec::new(); kinds.len()];
     let mut last = Vec::new();
     for _ in 0..rounds {
         last.clear();
-        for (kind, cpu) in KINDS.iter().zip(&mut cpu).filter(|(kind, _)| nodes <= kind.nodes_max) {
+        for (kind, cpu) in kinds.iter().zip(&mut cpu).filter(|(kind, _)| nodes <= kind.nodes_max) {
             let mut cluster = (kind.start)(nodes);
             let mut took = Duration::ZERO;
             while !cluster.is_converged() && cluster.now() < JOINS_FOR_MAX * SECOND {
@@ -269,11 +264,11 @@ fn join(tables: &mut Joins, nodes: u32, rounds: usize) -> Vec<(&'static Kind, Bo
             }
             if cluster.is_converged() {
                 cpu.push(took.as_secs_f64() * 1e3 / f64::from(nodes));
-                last.push((kind, cluster));
+                last.push((*kind, cluster));
             }
         }
     }
-    for (kind, cpu) in KINDS.iter().zip(cpu) {
+    for (kind, cpu) in kinds.iter().zip(cpu) {
         tables.cpu.add(kind.role, kind.name, &group, cpu);
     }
     for (kind, cluster) in &last {

@@ -6,12 +6,10 @@
 
 use std::alloc::System;
 
-use chinwag_benches::membership::Make;
 use clap::Parser;
 use stats_alloc::{Region, StatsAlloc};
 
-#[global_allocator]
-static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
+use super::{Make, Peers};
 
 #[derive(Parser)]
 struct Args {
@@ -19,19 +17,21 @@ struct Args {
     members: u64,
 }
 
+/// Measures what the command line names. `allocator` must be the global allocator.
 #[expect(clippy::print_stdout, reason = "what it is for")]
-fn main() {
+pub fn main(peers: &Peers, allocator: &'static StatsAlloc<System>) {
     let args = Args::parse();
-    let make = Make::of_name(&args.make).expect("a make");
+    let make = peers.every_make().into_iter().find(|make| make.name == args.make).expect("a make");
+
     // Subtract a machine with few members, to exclude the fixed cost.
-    let few = held(make, 20);
-    println!("{}", (held(make, args.members) - few) / (args.members - 20) as f64);
+    let few = held(make, 20, allocator);
+    println!("{}", (held(make, args.members, allocator) - few) / (args.members - 20) as f64);
 }
 
 /// Returns the heap bytes of a machine that knows `members` members.
-fn held(make: Make, members: u64) -> f64 {
-    let region = Region::new(&ALLOCATOR);
-    let machine = make.know(members);
+fn held(make: Make, members: u64, allocator: &StatsAlloc<System>) -> f64 {
+    let region = Region::new(allocator);
+    let machine = (make.know)(members);
     let change = region.change();
     drop(machine);
     // Both counters include reallocations.

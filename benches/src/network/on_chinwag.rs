@@ -7,8 +7,8 @@ use chinwag_share::{Item, TopicsExtension};
 use chinwag_tokio::select::PowerOfTwo;
 use chinwag_tokio::{Bytes, Code, Config, Node, Outgoing, Raw, Status, message, service};
 
-use crate::path::{Buffers, Ends};
-use crate::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, ROUND_TRIP, percent_bad, small_call_time};
+use super::path::{Buffers, Ends};
+use super::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, ROUND_TRIP, percent_bad, small_call_time};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::path::Ends;
-use crate::{Arrivals, CHUNK_LEN};
+use super::path::Ends;
+use super::{Arrivals, CHUNK_LEN};
 
 /// Returns how many chunks arrive in one round trip.
 pub(crate) async fn far(ends: Ends, time: Duration) -> f64 {

@@ -28,17 +28,18 @@ pub(crate) enum Buffers {
     Tuned,
 }
 
-/// The two ends of a [`Path`]. A measurement runs on the near host.
-pub(crate) struct Ends {
+/// The two ends of an emulated link. A measurement runs on the near host.
+pub struct Ends {
     pub(crate) near: SocketAddr,
-    pub(crate) far: SocketAddr,
+    /// A free address on the far host.
+    pub far: SocketAddr,
     pub(crate) buffers: Buffers,
     far_runtime: Handle,
 }
 
 impl Ends {
     /// Runs `work` on the far host.
-    pub(crate) async fn on_far_host<T: Send + 'static>(
+    pub async fn on_far_host<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> T {

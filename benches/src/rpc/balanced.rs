@@ -1,4 +1,4 @@
-//! [`Balancing`]: calls as the guides teach them. A generated client spreads them over several
+//! Balanced calls, as the guides teach them. A generated client spreads them over several
 //! servers, the handler waits, and the message has strings and vectors.
 
 use std::sync::Arc;
@@ -6,12 +6,8 @@ use std::sync::Arc;
 use chinwag::{Runtime, Secret};
 use chinwag_tokio::{Status, View, message, service};
 
-use super::contender::{Caller, Contender, Setup, on_tokio};
-#[cfg(feature = "peers")]
-use super::floor::{Plain, Tls};
+use super::contender::{Caller, Row, Setup, on_tokio};
 use super::node::Nodes;
-#[cfg(feature = "peers")]
-use super::peers::{TarpcShops, TonicShops};
 use crate::table::Role;
 
 /// The payload sizes in bytes.
@@ -20,56 +16,35 @@ pub(super) const SIZES: [usize; 6] = [32, 1 << 10, 4 << 10, 8 << 10, 16 << 10, 6
 /// The most bytes of payload in one [`Item`].
 const ITEM_LEN_MAX: usize = 256;
 
-/// A framework whose client balances calls, with or without encryption.
-pub(super) struct Balancing {
-    pub(super) label: &'static str,
-    pub(super) role: Role,
-    pub(super) start: fn() -> Box<dyn Contender>,
-}
-
-impl Balancing {
-    /// All that are enabled in this build.
-    pub(super) const EVERY: &[Self] = &[
-        Self::of::<Shops<false>>("chinwag", Role::Main),
-        Self::of::<Shops<true>>("chinwag, encrypted", Role::Chinwag),
-        #[cfg(feature = "peers")]
-        Self::of::<TarpcShops<Plain>>("tarpc", Role::Peer),
-        #[cfg(feature = "peers")]
-        Self::of::<TarpcShops<Tls>>("tarpc, encrypted", Role::Peer),
-        #[cfg(feature = "peers")]
-        Self::of::<TonicShops<false>>("tonic", Role::Peer),
-        #[cfg(feature = "peers")]
-        Self::of::<TonicShops<true>>("tonic, encrypted", Role::Peer),
-    ];
-
-    const fn of<S: Setup>(label: &'static str, role: Role) -> Self {
-        Self { label, role, start: on_tokio::<S> }
-    }
-}
+/// chinwag's rows.
+pub(super) const ROWS: &[Row] = &[
+    Row::new("chinwag", Role::Main, on_tokio::<Shops<false>>),
+    Row::new("chinwag, encrypted", Role::Chinwag, on_tokio::<Shops<true>>),
+];
 
 /// The request and the reply of every framework.
 #[message(name = "order", reply = Order)]
-#[derive(Clone)]
-#[cfg_attr(feature = "peers", derive(prost::Message, serde::Serialize, serde::Deserialize))]
-pub(crate) struct Order {
-    #[cfg_attr(feature = "peers", prost(message, repeated, tag = "1"))]
-    pub(super) items: Vec<Item>,
+#[derive(Clone, prost::Message, serde::Serialize, serde::Deserialize)]
+pub struct Order {
+    /// The lines of the order.
+    #[prost(message, repeated, tag = "1")]
+    pub items: Vec<Item>,
 }
 
+/// A line of an [`Order`].
 #[message]
-#[derive(Clone)]
-#[cfg_attr(feature = "peers", derive(prost::Message, serde::Serialize, serde::Deserialize))]
-pub(crate) struct Item {
-    #[cfg_attr(feature = "peers", prost(string, tag = "1"))]
+#[derive(Clone, prost::Message, serde::Serialize, serde::Deserialize)]
+pub struct Item {
+    #[prost(string, tag = "1")]
     name: String,
     /// Floats have the same length in every encoding.
-    #[cfg_attr(feature = "peers", prost(double, repeated, tag = "2"))]
+    #[prost(double, repeated, tag = "2")]
     prices: Vec<f64>,
 }
 
 impl Order {
     /// Returns an order with `size` bytes of payload, half of them in strings.
-    pub(super) fn new(size: usize) -> Self {
+    pub fn new(size: usize) -> Self {
         let len = size.min(ITEM_LEN_MAX);
         let item =
             Item { name: "x".repeat(len / 2), prices: vec![0.5; len / 2 / size_of::<f64>()] };

@@ -9,13 +9,12 @@
 use std::alloc::System;
 use std::time::Duration;
 
-use chinwag_benches::rpc::{Kind, Mesh, SIZES, peak_memory};
-use chinwag_benches::secure;
 use clap::Parser;
 use stats_alloc::{Region, StatsAlloc};
 
-#[global_allocator]
-static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
+use super::measure::peak_memory;
+use super::{Peers, SIZES};
+use crate::secure;
 
 #[derive(Parser)]
 enum Args {
@@ -32,13 +31,16 @@ enum Args {
     Encryption { count: usize },
 }
 
+/// Measures what the command line names. `allocator` must be the global allocator.
 #[expect(clippy::print_stdout, reason = "what it is for")]
-fn main() {
+pub fn main(peers: &Peers, allocator: &'static StatsAlloc<System>) {
+    let start = |name: &str| (peers.kind_named(name).expect("a contender").start)();
+
     match Args::parse() {
         Args::Allocations { kind, size, calls } => {
-            let contender = Kind::of_name(&kind).expect("a contender").start();
+            let contender = start(&kind);
             contender.calls(size, calls);
-            let region = Region::new(&ALLOCATOR);
+            let region = Region::new(allocator);
             contender.calls(size, calls);
             let change = region.change();
             let of_a_call = |count: usize| count as f64 / calls as f64;
@@ -46,7 +48,7 @@ fn main() {
             println!("{} {}", of_a_call(count), of_a_call(change.bytes_allocated));
         }
         Args::Memory { kind, millis } => {
-            let contender = Kind::of_name(&kind).expect("a contender").start();
+            let contender = start(&kind);
             for size in SIZES {
                 contender.throughput(size, 1, Duration::from_millis(millis));
             }
@@ -55,18 +57,18 @@ fn main() {
             }
         }
         Args::Mesh { name, millis } => {
-            let mesh = Mesh::EVERY.iter().find(|mesh| mesh.label() == name).expect("a mesh");
-            mesh.start().mixed(Duration::from_millis(millis));
+            let mesh = peers.every_mesh().find(|mesh| mesh.label == name).expect("a mesh");
+            (mesh.start)().mixed(Duration::from_millis(millis));
             if let Some(bytes) = peak_memory() {
                 println!("{bytes}");
             }
         }
-        Args::LoneNode => println!("{}", lone_node()),
+        Args::LoneNode => println!("{}", lone_node(allocator)),
         Args::Encryption { count } => {
             let encryption = secure::encryption();
             // The first connection allocates shared state, and is not counted.
             let first = secure::connect(&encryption);
-            let region = Region::new(&ALLOCATOR);
+            let region = Region::new(allocator);
             let mut connections = Vec::with_capacity(count);
             connections.extend((0..count).map(|_| secure::connect(&encryption)));
             let change = region.change();
@@ -78,7 +80,7 @@ fn main() {
 }
 
 /// Returns the heap bytes of the second node on a runtime, so that shared state does not count.
-fn lone_node() -> f64 {
+fn lone_node(allocator: &StatsAlloc<System>) -> f64 {
     let start = async |id| {
         let node = chinwag_tokio::Node::builder(id, ([127, 0, 0, 1], 0).into()).start().await;
         // Let the node's task run once.
@@ -88,7 +90,7 @@ fn lone_node() -> f64 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let _first = start(1).await;
-        let region = Region::new(&ALLOCATOR);
+        let region = Region::new(allocator);
         let _second = start(2).await;
         let change = region.change();
         change.bytes_allocated as f64 - change.bytes_deallocated as f64

@@ -12,15 +12,14 @@ use super::floor::{Floor, FloorRaw, FloorTls, FloorVec};
 use super::measure::{self, Throughput};
 use super::mesh::{self, Mixed};
 use super::node::{Encrypted, NewClient, OneWay, RawBytes, Typed, TypedVec, Waiting};
-#[cfg(feature = "peers")]
-use super::peers;
 use super::pingpong::on_smol::PingPong as PingPongSmol;
 use super::pingpong::on_tokio::PingPong;
 use super::{CONNECTIONS, in_flight};
 use crate::table::Role;
 
 /// Servers and connections to them.
-pub(crate) trait Setup: Send + Sync + Sized + 'static {
+pub trait Setup: Send + Sync + Sized + 'static {
+    /// The type of its callers.
     type Caller: Caller;
 
     /// Starts servers on `runtime`, and opens `connections` connections to them.
@@ -31,193 +30,120 @@ pub(crate) trait Setup: Send + Sync + Sized + 'static {
 }
 
 /// One of the callers on a connection. Its clones share the connection.
-pub(crate) trait Caller: Clone + Send + 'static {
+pub trait Caller: Clone + Send + 'static {
     /// Makes one call, and returns once the whole reply has arrived and been checked.
     fn call(&mut self) -> impl Future<Output = ()> + Send;
 }
 
-/// A kind of contender.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// One call at a time on one connection, without ids or tasks. It shows the cost of loopback.
-    PingPong,
-    /// [`Kind::PingPong`] on smol's single-threaded global executor. It shows the cost of async-io.
-    PingPongSmol,
-    /// [`Kind::PingPongSmol`] on an executor with two threads.
-    PingPongSmol2,
-    /// The baseline of the tables, with the messages of [`Kind::Typed`]: see `floor.rs`.
-    Floor,
-    /// The floor with raw bytes.
-    FloorRaw,
-    /// The floor with the messages of [`Kind::TypedVec`].
-    FloorVec,
-    /// [`Kind::Floor`] over TLS 1.3.
-    FloorTls,
-    /// Raw bytes on tokio.
-    Raw,
-    /// Typed messages on tokio, with a `Bytes` field.
-    Typed,
-    /// Typed messages on tokio, with a `Vec<u8>` field that the handler copies from the request
-    /// into the reply.
-    TypedVec,
-    /// [`Kind::Typed`] with a handler that waits once, and so runs in a task of its own.
-    Waiting,
-    /// [`Kind::Typed`] with a new client for each call.
-    NewClient,
-    /// One-way messages like those of [`Kind::Typed`], sent as fast as their receiver begins them.
-    OneWay,
-    /// [`Kind::Typed`] in a cluster with a secret: every byte over TLS 1.3.
-    Encrypted,
-    /// [`Kind::Typed`] on smol's default global executor, which has one thread.
-    Smol,
-    /// [`Kind::Typed`] on an executor of smol's with two threads.
-    Smol2,
-    /// [`Kind::Typed`] on async-std.
-    AsyncStd,
-    /// [`Kind::Typed`] on one thread of compio, with io_uring where the system has it.
-    #[cfg(feature = "compio")]
-    Compio,
-    /// datacake-rpc: rkyv over HTTP/2.
-    #[cfg(feature = "peers")]
-    Datacake,
-    /// tonic: protobuf over HTTP/2, that is, gRPC.
-    #[cfg(feature = "peers")]
-    Tonic,
-    /// tonic over TLS 1.3.
-    #[cfg(feature = "peers")]
-    TonicEncrypted,
-    /// tarpc: bincode over length-prefixed frames.
-    #[cfg(feature = "peers")]
-    Tarpc,
+/// A contender in the tables of the echo.
+#[derive(Clone, Copy, Debug)]
+pub struct Kind {
+    /// Its name on the command line.
+    pub(crate) name: &'static str,
+    /// Its name in tables.
+    pub(crate) label: &'static str,
+    pub(crate) role: Role,
+    /// Starts the contender, on two threads of its own unless its description says otherwise.
+    pub(super) start: fn() -> Box<dyn Contender>,
+    /// Whether it takes more than one call at a time.
+    pub(super) is_multiplexed: bool,
+    /// Whether its calls have replies. If not, only its throughput is meaningful.
+    pub(super) has_answers: bool,
 }
 
 impl Kind {
-    /// All contenders enabled in this build, in the order of the tables.
-    pub const EVERY: &[Self] = &[
-        Self::PingPong,
-        Self::PingPongSmol,
-        Self::PingPongSmol2,
-        Self::Floor,
-        Self::FloorRaw,
-        Self::FloorVec,
-        Self::FloorTls,
-        Self::Raw,
-        Self::Typed,
-        Self::TypedVec,
-        Self::Waiting,
-        Self::NewClient,
-        Self::OneWay,
-        Self::Encrypted,
-        Self::Smol,
-        Self::Smol2,
-        Self::AsyncStd,
-        #[cfg(feature = "compio")]
-        Self::Compio,
-        #[cfg(feature = "peers")]
-        Self::Datacake,
-        #[cfg(feature = "peers")]
-        Self::Tonic,
-        #[cfg(feature = "peers")]
-        Self::TonicEncrypted,
-        #[cfg(feature = "peers")]
-        Self::Tarpc,
+    /// The baseline of the tables, with the messages of [`Kind::TYPED`]: see `floor.rs`.
+    pub(super) const FLOOR: Self = Self::new("floor", "baseline", Role::Floor, on_tokio::<Floor>);
+
+    /// Raw bytes on tokio.
+    pub(super) const RAW: Self = Self::chinwag("raw", "chinwag, raw", on_tokio::<RawBytes>);
+
+    /// Typed messages on tokio, with a `Bytes` field.
+    pub(super) const TYPED: Self = Self::new("typed", "chinwag", Role::Main, on_tokio::<Typed>);
+
+    /// [`Kind::TYPED`] with a handler that waits once, and so runs in a task of its own.
+    pub(super) const WAITING: Self =
+        Self::chinwag("waiting", "chinwag, handler waits", on_tokio::<Waiting>);
+
+    /// [`Kind::TYPED`] with a new client for each call.
+    pub(super) const NEW_CLIENT: Self =
+        Self::chinwag("new-client", "chinwag, new client", on_tokio::<NewClient>);
+
+    /// The contenders of this package, in the order of the tables.
+    pub(super) const OWN: &[Self] = &[
+        Self::pingpong("pingpong", "pingpong", on_tokio::<PingPong>),
+        // smol's global executor has one thread. This row shows the cost of async-io.
+        Self::pingpong("pingpong-smol", "pingpong, smol", on_smol::<PingPongSmol>),
+        Self::pingpong(
+            "pingpong-smol-2",
+            "pingpong, smol, 2 threads",
+            on_two_of_smol::<PingPongSmol>,
+        ),
+        Self::FLOOR,
+        Self::new("floor-raw", "baseline, raw", Role::Floor, on_tokio::<FloorRaw>),
+        Self::new("floor-vec", "baseline, Vec", Role::Floor, on_tokio::<FloorVec>),
+        Self::new("floor-tls", "baseline, encrypted", Role::Floor, on_tokio::<FloorTls>),
+        Self::RAW,
+        Self::TYPED,
+        // The handler copies a `Vec<u8>` field from the request into the reply.
+        Self::chinwag("typed-vec", "chinwag, Vec", on_tokio::<TypedVec>),
+        Self::WAITING,
+        Self::NEW_CLIENT,
+        // The messages are sent as fast as their receiver begins them.
+        Self {
+            has_answers: false,
+            ..Self::chinwag("one-way", "chinwag, one-way messages", on_tokio::<OneWay>)
+        },
+        // The cluster has a secret, so every byte goes over TLS 1.3.
+        Self::chinwag("encrypted", "chinwag, encrypted", on_tokio::<Encrypted>),
+        Self::chinwag("smol", "chinwag on smol", on_smol::<Typed>),
+        Self::chinwag("smol-2", "chinwag on smol, 2 threads", on_two_of_smol::<Typed>),
+        Self::chinwag("async-std", "chinwag on async-std", || {
+            typed_on(Arc::new(chinwag_async_std::AsyncStd::new()), Box::new(()))
+        }),
     ];
 
-    /// Returns its name on the command line.
-    pub fn name(self) -> &'static str {
-        self.describe().0
+    /// Returns a contender that answers many calls at a time. It is `name` on the command line, and
+    /// `label` in tables.
+    pub const fn new(
+        name: &'static str,
+        label: &'static str,
+        role: Role,
+        start: fn() -> Box<dyn Contender>,
+    ) -> Self {
+        Self { name, label, role, start, is_multiplexed: true, has_answers: true }
     }
 
-    /// Returns its name in tables.
-    pub fn label(self) -> &'static str {
-        self.describe().1
+    const fn chinwag(
+        name: &'static str,
+        label: &'static str,
+        start: fn() -> Box<dyn Contender>,
+    ) -> Self {
+        Self::new(name, label, Role::Chinwag, start)
     }
 
-    /// Returns its role in the comparison.
-    pub fn role(self) -> Role {
-        self.describe().2
+    /// Returns a contender that makes one call at a time on one connection, without ids or tasks.
+    /// It shows the cost of loopback.
+    const fn pingpong(
+        name: &'static str,
+        label: &'static str,
+        start: fn() -> Box<dyn Contender>,
+    ) -> Self {
+        Self { is_multiplexed: false, ..Self::new(name, label, Role::Floor, start) }
     }
+}
 
-    fn describe(self) -> (&'static str, &'static str, Role) {
-        match self {
-            Self::PingPong => ("pingpong", "pingpong", Role::Floor),
-            Self::PingPongSmol => ("pingpong-smol", "pingpong, smol", Role::Floor),
-            Self::PingPongSmol2 => ("pingpong-smol-2", "pingpong, smol, 2 threads", Role::Floor),
-            Self::Floor => ("floor", "baseline", Role::Floor),
-            Self::FloorRaw => ("floor-raw", "baseline, raw", Role::Floor),
-            Self::FloorVec => ("floor-vec", "baseline, Vec", Role::Floor),
-            Self::FloorTls => ("floor-tls", "baseline, encrypted", Role::Floor),
-            Self::Raw => ("raw", "chinwag, raw", Role::Chinwag),
-            Self::Typed => ("typed", "chinwag", Role::Main),
-            Self::TypedVec => ("typed-vec", "chinwag, Vec", Role::Chinwag),
-            Self::Waiting => ("waiting", "chinwag, handler waits", Role::Chinwag),
-            Self::NewClient => ("new-client", "chinwag, new client", Role::Chinwag),
-            Self::OneWay => ("one-way", "chinwag, one-way messages", Role::Chinwag),
-            Self::Encrypted => ("encrypted", "chinwag, encrypted", Role::Chinwag),
-            Self::Smol => ("smol", "chinwag on smol", Role::Chinwag),
-            Self::Smol2 => ("smol-2", "chinwag on smol, 2 threads", Role::Chinwag),
-            Self::AsyncStd => ("async-std", "chinwag on async-std", Role::Chinwag),
-            #[cfg(feature = "compio")]
-            Self::Compio => ("compio", "chinwag on compio", Role::Chinwag),
-            #[cfg(feature = "peers")]
-            Self::Datacake => ("datacake", "datacake-rpc", Role::Peer),
-            #[cfg(feature = "peers")]
-            Self::Tonic => ("tonic", "tonic", Role::Peer),
-            #[cfg(feature = "peers")]
-            Self::TonicEncrypted => ("tonic-encrypted", "tonic, encrypted", Role::Peer),
-            #[cfg(feature = "peers")]
-            Self::Tarpc => ("tarpc", "tarpc", Role::Peer),
-        }
-    }
+/// A framework, and the way in which it calls, in a table other than those of the echo.
+pub struct Row<T = Box<dyn Contender>> {
+    pub(super) label: &'static str,
+    pub(super) role: Role,
+    pub(super) start: fn() -> T,
+}
 
-    /// Returns the contender with this command-line name.
-    pub fn of_name(name: &str) -> Option<Self> {
-        Self::EVERY.iter().copied().find(|kind| kind.name() == name)
-    }
-
-    /// Whether it takes more than one call at a time.
-    pub fn is_multiplexed(self) -> bool {
-        !matches!(self, Self::PingPong | Self::PingPongSmol | Self::PingPongSmol2)
-    }
-
-    /// Returns whether its calls have replies. If not, only its throughput is meaningful.
-    pub fn has_answers(self) -> bool {
-        self != Self::OneWay
-    }
-
-    /// Starts the contender, on two threads of its own unless its variant says otherwise.
-    pub fn start(self) -> Box<dyn Contender> {
-        match self {
-            Self::PingPong => on_tokio::<PingPong>(),
-            Self::PingPongSmol => on_smol::<PingPongSmol>(),
-            Self::PingPongSmol2 => on_two_of_smol::<PingPongSmol>(),
-            Self::Floor => on_tokio::<Floor>(),
-            Self::FloorRaw => on_tokio::<FloorRaw>(),
-            Self::FloorVec => on_tokio::<FloorVec>(),
-            Self::FloorTls => on_tokio::<FloorTls>(),
-            Self::Raw => on_tokio::<RawBytes>(),
-            Self::Typed => on_tokio::<Typed>(),
-            Self::TypedVec => on_tokio::<TypedVec>(),
-            Self::Waiting => on_tokio::<Waiting>(),
-            Self::NewClient => on_tokio::<NewClient>(),
-            Self::OneWay => on_tokio::<OneWay>(),
-            Self::Encrypted => on_tokio::<Encrypted>(),
-            Self::Smol => on_smol::<Typed>(),
-            Self::Smol2 => on_two_of_smol::<Typed>(),
-            Self::AsyncStd => {
-                on::<Typed>(Arc::new(chinwag_async_std::AsyncStd::new()), Box::new(()))
-            }
-            #[cfg(feature = "compio")]
-            Self::Compio => on_compio::<Typed>(),
-            #[cfg(feature = "peers")]
-            Self::Datacake => on_tokio::<peers::Datacake>(),
-            #[cfg(feature = "peers")]
-            Self::Tonic => on_tokio::<peers::Tonic>(),
-            #[cfg(feature = "peers")]
-            Self::TonicEncrypted => on_tokio::<peers::Tonic<true>>(),
-            #[cfg(feature = "peers")]
-            Self::Tarpc => on_tokio::<peers::Tarpc>(),
-        }
+impl<T> Row<T> {
+    /// Returns the row `label`, whose servers `start` starts.
+    pub const fn new(label: &'static str, role: Role, start: fn() -> T) -> Self {
+        Self { label, role, start }
     }
 }
 
@@ -236,7 +162,7 @@ pub trait Contender {
     /// Makes `count` sequential calls on one connection.
     fn calls(&self, size: usize, count: usize);
 
-    /// Runs a [`Mesh`](mesh::Mesh). Returns its throughput, and sampled latencies in nanoseconds.
+    /// Runs a [`mesh`]. Returns its throughput, and sampled latencies in nanoseconds.
     fn mixed(&self, time: Duration) -> (Throughput, Vec<u64>);
 }
 
@@ -293,7 +219,13 @@ fn on_with<S: Setup>(
     Box::new(Running { setup, runtime, _host: host })
 }
 
-pub(super) fn on_tokio<S: Setup>() -> Box<dyn Contender> {
+/// Starts chinwag's typed calls on `runtime`. `host` owns the runtime's threads.
+pub fn typed_on(runtime: Arc<dyn Runtime>, host: Box<dyn Any>) -> Box<dyn Contender> {
+    on::<Typed>(runtime, host)
+}
+
+/// Starts the setup `S` on two threads of tokio.
+pub fn on_tokio<S: Setup>() -> Box<dyn Contender> {
     on_tokio_with::<S>(CONNECTIONS)
 }
 
@@ -318,18 +250,4 @@ fn on_two_of_smol<S: Setup>() -> Box<dyn Contender> {
         std::thread::spawn(move || smol::block_on(executor.run(std::future::pending::<()>())));
     }
     on::<S>(Arc::new(chinwag_smol::Smol::on(executor)), Box::new(()))
-}
-
-#[cfg(feature = "compio")]
-#[expect(clippy::disallowed_methods, reason = "a runtime of compio has the thread that runs it")]
-fn on_compio<S: Setup>() -> Box<dyn Contender> {
-    let (sends, started) = std::sync::mpsc::channel();
-    let (host, ends) = tokio::sync::oneshot::channel::<()>();
-    std::thread::spawn(move || {
-        compio::runtime::Runtime::new().expect("a runtime").block_on(async {
-            sends.send(chinwag_compio::Compio::new().expect("on compio")).expect("it waits");
-            let _dropped = ends.await;
-        });
-    });
-    on::<S>(Arc::new(started.recv().expect("the thread runs")), Box::new(host))
 }

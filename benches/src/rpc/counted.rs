@@ -15,29 +15,25 @@ use chinwag_tokio::Tokio;
 
 use super::contender::{Caller, Kind, Setup};
 use super::floor::Floor;
-use super::node::{NewClient, OneWay, RawBytes, Typed, Waiting};
+use super::node::{NewClient, RawBytes, Typed, Waiting};
 
 /// The calls before the count begins. After them, each member runs short handlers in the
 /// connection's task, and sick members are ejected.
 const WARM_UP: u64 = 2_000;
 
-/// Runs `callers` callers on one connection. Each makes `count` calls of `size` bytes.
-///
-/// # Panics
-/// The kind is not one of those that are counted, or its nodes do not start.
-pub fn remote_calls(kind: Kind, callers: usize, size: usize, count: u64) {
-    let calls = match kind {
-        Kind::Floor => calls::<Floor>,
-        Kind::Raw => calls::<RawBytes>,
-        Kind::Typed => calls::<Typed>,
-        Kind::Waiting => calls::<Waiting>,
-        Kind::NewClient => calls::<NewClient>,
-        Kind::OneWay => calls::<OneWay>,
-        _ => panic!("{} is not counted", kind.name()),
-    };
-    calls(callers, size, count);
-}
+/// A function with the arguments of [`calls`].
+type Calls = fn(usize, usize, u64);
 
+/// The contenders whose instructions are counted.
+pub(crate) const COUNTED: [(Kind, Calls); 5] = [
+    (Kind::FLOOR, calls::<Floor>),
+    (Kind::RAW, calls::<RawBytes>),
+    (Kind::TYPED, calls::<Typed>),
+    (Kind::WAITING, calls::<Waiting>),
+    (Kind::NEW_CLIENT, calls::<NewClient>),
+];
+
+/// Runs `callers` callers on one connection. Each makes `count` calls of `size` bytes.
 fn calls<S: Setup>(callers: usize, size: usize, count: u64) {
     let start = async |runtime| {
         let setup = S::start(runtime, 1).await;

@@ -27,7 +27,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use self::client::Client;
 use self::frames::{Out, Reader};
-pub(super) use self::wire::{Plain, Tls, Wire};
+pub use self::wire::{Plain, Tls, Wire};
 pub(super) use self::work::Echoed;
 use self::work::{RkyvBytes, RkyvVec, Scratch, Work};
 use super::contender::{Caller, Setup};

@@ -1,13 +1,14 @@
-//! [`Mesh`]: eight nodes that all call each other as services do: encrypted, with handlers that
+//! The mesh: eight nodes that all call each other as services do: encrypted, with handlers that
 //! wait, and with a mix of sizes.
 
-use super::contender::{Caller, Contender, on_tokio_with};
+use super::contender::{Caller, Contender, Row, Setup, on_tokio_with};
 use super::{SIZES, node};
 use crate::table::Role;
 
-pub(super) const NODES: usize = 8;
+/// The number of nodes.
+pub const NODES: usize = 8;
 
-/// Ordered pairs of nodes. Each is one connection of a [`Setup`](super::contender::Setup).
+/// Ordered pairs of nodes. Each is one connection of a [`Setup`].
 pub(super) const PAIRS: usize = NODES * (NODES - 1);
 
 /// Callers of each node for each other node.
@@ -16,50 +17,16 @@ pub(super) const CALLERS: usize = 4;
 /// The payloads that a caller sends.
 pub(super) const MIX: [usize; 3] = [SIZES[0], SIZES[1], SIZES[2]];
 
-/// A framework whose nodes form the mesh.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mesh {
-    /// One cluster with a secret.
-    Chinwag,
-    /// Eight servers of tonic with TLS, and a channel from each to each other one.
-    #[cfg(feature = "peers")]
-    Tonic,
-}
+/// chinwag's row: one cluster with a secret.
+pub(super) const ROWS: &[Row] = &[Row::new("chinwag", Role::Main, start::<node::AllToAll>)];
 
-impl Mesh {
-    /// All frameworks enabled in this build.
-    pub const EVERY: &[Self] = &[
-        Self::Chinwag,
-        #[cfg(feature = "peers")]
-        Self::Tonic,
-    ];
-
-    /// Returns its name in tables and on the child's command line.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Chinwag => "chinwag",
-            #[cfg(feature = "peers")]
-            Self::Tonic => "tonic",
-        }
-    }
-
-    /// Returns its role in the comparison.
-    pub fn role(self) -> Role {
-        if self == Self::Chinwag { Role::Main } else { Role::Peer }
-    }
-
-    /// Starts all nodes on two threads, to be measured by [`Contender::mixed`].
-    pub fn start(self) -> Box<dyn Contender> {
-        match self {
-            Self::Chinwag => on_tokio_with::<node::AllToAll>(PAIRS),
-            #[cfg(feature = "peers")]
-            Self::Tonic => on_tokio_with::<super::peers::TonicAllToAll>(PAIRS),
-        }
-    }
+/// Starts all nodes on two threads, to be measured by [`Contender::mixed`].
+pub fn start<S: Setup>() -> Box<dyn Contender> {
+    on_tokio_with::<S>(PAIRS)
 }
 
 /// Returns the indices of the calling and of the called node of a pair.
-pub(super) fn ends(pair: usize) -> (usize, usize) {
+pub fn ends(pair: usize) -> (usize, usize) {
     let from = pair % NODES;
     (from, (from + 1 + pair / NODES) % NODES)
 }

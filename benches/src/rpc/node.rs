@@ -341,7 +341,7 @@ fn waiting_caller(from: &Node, to: &Node, size: usize) -> TypedCaller<Later> {
     }
 }
 
-/// The nodes of a [`Mesh`](mesh::Mesh).
+/// The nodes of a [`mesh`].
 pub(super) struct AllToAll(Vec<Node>);
 
 impl Setup for AllToAll {

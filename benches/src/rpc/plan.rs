@@ -5,11 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::balanced::{self, Balancing};
-use super::orders::{self, Framework, Shape};
+use super::orders::{self, Shape};
 use super::tables::{Metric, Report};
-use super::taught::{self, Style};
-use super::{Contender, Kind, Mesh, SIZES};
+use super::{Contender, Kind, Peers, Row, SIZES, balanced, taught};
 use crate::table::Table;
 
 /// The sizes of the small and the large calls in [`Contender::behind`].
@@ -52,8 +50,9 @@ impl Part {
 
 /// A selection of contenders, sizes and parts. An empty list selects all of its kind.
 #[derive(Clone, Debug, Default)]
-pub struct Only {
-    kinds: Vec<Kind>,
+pub(super) struct Only {
+    /// The names of the contenders.
+    kinds: Vec<&'static str>,
     sizes: Vec<usize>,
     parts: Vec<Part>,
 }
@@ -63,25 +62,25 @@ impl Only {
     ///
     /// # Errors
     /// A word is unknown. The message lists the valid words.
-    pub fn parse(words: &str) -> Result<Self, String> {
+    pub(super) fn parse(words: &str, peers: &Peers) -> Result<Self, String> {
         let mut only = Self::default();
         for word in words.split(',').filter(|word| !word.is_empty()) {
             let size = every_size()
                 .into_iter()
                 .find(|size| short(*size) == word || size.to_string() == word);
             let part = Part::EVERY.into_iter().find(|(name, _)| *name == word);
-            match (Kind::of_name(word), size, part) {
-                (Some(kind), ..) => only.kinds.push(kind),
+            match (peers.kind_named(word), size, part) {
+                (Some(kind), ..) => only.kinds.push(kind.name),
                 (_, Some(size), _) => only.sizes.push(size),
                 (.., Some((_, part))) => only.parts.push(part),
-                _ => return Err(format!("{word:?} is none of: {}", Self::words().join(" "))),
+                _ => return Err(format!("{word:?} is none of: {}", Self::words(peers).join(" "))),
             }
         }
         Ok(only)
     }
 
-    fn words() -> Vec<String> {
-        let kinds = Kind::EVERY.iter().map(|kind| kind.name().to_owned());
+    fn words(peers: &Peers) -> Vec<String> {
+        let kinds = peers.every_kind().map(|kind| kind.name.to_owned());
         let parts = Part::EVERY.into_iter().map(|(name, _)| name.to_owned());
         kinds.chain(every_size().into_iter().map(short)).chain(parts).collect()
     }
@@ -113,25 +112,26 @@ fn short(size: usize) -> String {
 }
 
 /// What to measure, how often and for how long.
-#[derive(Clone, Debug)]
-pub struct Plan {
+pub(super) struct Plan {
+    /// The rows of other projects.
+    pub(super) peers: Peers,
     /// The number of rounds. Each round measures every contender in every cell.
-    pub rounds: usize,
+    pub(super) rounds: usize,
     /// How long a cell is measured; three times as long with the largest payload.
-    pub time: Duration,
+    pub(super) time: Duration,
     /// The selection of what is measured.
-    pub only: Only,
+    pub(super) only: Only,
     /// Whether to omit the baseline when other contenders are selected, for profiling.
-    pub is_alone: bool,
+    pub(super) is_alone: bool,
     /// The program that measures one contender in a process of its own.
-    pub child: PathBuf,
+    pub(super) child: PathBuf,
     /// Whether to print progress.
-    pub is_verbose: bool,
+    pub(super) is_verbose: bool,
 }
 
 impl Plan {
     /// Runs the measurements and returns their tables.
-    pub fn run(&self) -> Vec<Table> {
+    pub(super) fn run(&self) -> Vec<Table> {
         let kinds = self.kinds();
         let mut report = Report::new();
         if Part::EVERY
@@ -139,12 +139,12 @@ impl Plan {
             .any(|(_, part)| (part.is_of_size() || part == Part::Behind) && self.only.has(part))
         {
             let contenders: Vec<(Kind, Box<dyn Contender>)> =
-                kinds.iter().map(|kind| (*kind, kind.start())).collect();
+                kinds.iter().map(|kind| (*kind, (kind.start)())).collect();
             for round in 0..self.rounds {
                 self.round(round, &contenders, &mut report);
             }
         }
-        for kind in kinds.into_iter().filter(|kind| kind.has_answers()) {
+        for kind in kinds.into_iter().filter(|kind| kind.has_answers) {
             self.in_children(kind, &mut report);
         }
         if self.only.has(Part::Memory) {
@@ -167,7 +167,7 @@ impl Plan {
 
     fn orders(&self, report: &mut Report) {
         self.say("orders");
-        let contenders = Vec::from_iter(Framework::EVERY.iter().map(|row| (row, (row.start)())));
+        let contenders = start(orders::ROWS.iter().chain(self.peers.orders));
 
         for size in orders::SIZES.into_iter().filter(|size| self.only.has_size(*size)) {
             // The count gives a similar duration at every size.
@@ -187,7 +187,7 @@ impl Plan {
 
     fn balanced(&self, report: &mut Report) {
         self.say("balanced calls");
-        let mut contenders = Vec::from_iter(Balancing::EVERY.iter().map(|it| (it, (it.start)())));
+        let mut contenders = start(balanced::ROWS.iter().chain(self.peers.balanced));
         // The first calls open the connections.
         contenders.iter().for_each(|(_, running)| running.calls(SIZES[0], 100));
         for _ in 0..self.rounds {
@@ -202,7 +202,7 @@ impl Plan {
 
     fn taught(&self, report: &mut Report) {
         self.say("taught calls");
-        let mut contenders = Vec::from_iter(Style::EVERY.iter().map(|row| (row, (row.start)())));
+        let mut contenders = start(taught::ROWS.iter().chain(self.peers.taught));
         // The first calls open the connections.
         contenders.iter().for_each(|(_, running)| running.calls(taught::SIZE, 100));
 
@@ -219,18 +219,18 @@ impl Plan {
     fn meshes(&self, report: &mut Report) {
         self.say("meshes");
         let time = self.time * 10;
-        let meshes: Vec<_> = Mesh::EVERY.iter().map(|mesh| (*mesh, mesh.start())).collect();
+        let meshes = start(self.peers.every_mesh());
         // The first load opens the connections.
         meshes.iter().for_each(|(_, nodes)| drop(nodes.mixed(self.time)));
         for (mesh, nodes) in (0..self.rounds).flat_map(|_| &meshes) {
             let (throughput, nanos) = nodes.mixed(time);
-            report.add_mesh(*mesh, Metric::MeshCalls, throughput.calls);
+            report.add_mesh(mesh, Metric::MeshCalls, throughput.calls);
             if !nanos.is_empty() {
-                report.add_mesh(*mesh, Metric::MeshP99, percentiles(nanos).1);
+                report.add_mesh(mesh, Metric::MeshP99, percentiles(nanos).1);
             }
         }
-        for &mesh in Mesh::EVERY {
-            for bytes in self.child(&["mesh", mesh.label(), &time.as_millis().to_string()]) {
+        for mesh in self.peers.every_mesh() {
+            for bytes in self.child(&["mesh", mesh.label, &time.as_millis().to_string()]) {
                 report.add_mesh(mesh, Metric::MeshMemory, bytes / 1e6);
             }
         }
@@ -238,11 +238,11 @@ impl Plan {
 
     fn kinds(&self) -> Vec<Kind> {
         let named = &self.only.kinds;
-        let is_wanted = |kind: &Kind| match kind {
-            Kind::Floor => !self.is_alone || named.is_empty() || named.contains(kind),
-            kind => named.is_empty() || named.contains(kind),
+        let is_wanted = |kind: &Kind| {
+            let is_baseline = kind.name == Kind::FLOOR.name && !self.is_alone;
+            is_baseline || named.is_empty() || named.contains(&kind.name)
         };
-        Kind::EVERY.iter().copied().filter(is_wanted).collect()
+        self.peers.every_kind().filter(is_wanted).collect()
     }
 
     /// Measures every cell once. The first contender rotates between rounds.
@@ -255,8 +255,8 @@ impl Plan {
             for (_, part) in Part::EVERY {
                 for (kind, contender) in after.iter().chain(before) {
                     let applies = match part {
-                        Part::Latency => kind.has_answers(),
-                        _ => kind.is_multiplexed(),
+                        Part::Latency => kind.has_answers,
+                        _ => kind.is_multiplexed,
                     };
                     if applies && self.only.has(part) && part.is_of_size() {
                         measure(part, &**contender, size, time, &mut |metric, value| {
@@ -267,7 +267,7 @@ impl Plan {
             }
         }
         for (kind, contender) in after.iter().chain(before) {
-            if kind.is_multiplexed() && kind.has_answers() && self.only.has(Part::Behind) {
+            if kind.is_multiplexed && kind.has_answers && self.only.has(Part::Behind) {
                 let (small, large) = BEHIND;
                 let (nanos, calls) = contender.behind(small, large, self.time(large));
                 let (p50, p99) = percentiles(nanos);
@@ -284,26 +284,22 @@ impl Plan {
 
     fn in_children(&self, kind: Kind, report: &mut Report) {
         if self.only.has(Part::Allocations) {
-            self.say(&format!("allocations of {}", kind.name()));
+            self.say(&format!("allocations of {}", kind.name));
             for size in self.only.sizes() {
                 // The count gives a similar duration at every size, and is high enough to hide a
                 // warm pool's remaining allocations.
                 let count =
                     (self.time.as_millis() as usize * 20 * SIZES[1] / size.max(SIZES[1])).max(20);
-                let numbers = self.child(&[
-                    "allocations",
-                    kind.name(),
-                    &size.to_string(),
-                    &count.to_string(),
-                ]);
+                let numbers =
+                    self.child(&["allocations", kind.name, &size.to_string(), &count.to_string()]);
                 report.add(kind, Metric::Allocations, size, numbers[0]);
                 report.add(kind, Metric::Allocated, size, numbers[1]);
             }
         }
-        if self.only.has(Part::Memory) && kind.is_multiplexed() {
-            self.say(&format!("memory of {}", kind.name()));
+        if self.only.has(Part::Memory) && kind.is_multiplexed {
+            self.say(&format!("memory of {}", kind.name));
             let numbers =
-                self.child(&["memory", kind.name(), &(self.time * 3).as_millis().to_string()]);
+                self.child(&["memory", kind.name, &(self.time * 3).as_millis().to_string()]);
             for bytes in numbers {
                 report.add(kind, Metric::Memory, SIZES[3], bytes / 1e6);
             }
@@ -322,6 +318,11 @@ impl Plan {
             eprintln!("{what}");
         }
     }
+}
+
+/// Starts the servers of each row.
+fn start<T>(rows: impl Iterator<Item = &'static Row<T>>) -> Vec<(&'static Row<T>, T)> {
+    rows.map(|row| (row, (row.start)())).collect()
 }
 
 fn run(program: &Path, args: &[&str]) -> Result<Vec<f64>, String> {

@@ -1,9 +1,7 @@
 //! [`Report`]: a table for each metric, with a column for each size of payload.
 
-use super::balanced::Balancing;
-use super::orders::{Framework, Shape};
-use super::taught::{self, Style};
-use super::{Kind, Mesh, Throughput, mesh};
+use super::orders::{Measure, Shape};
+use super::{Kind, Row, Throughput, mesh, taught};
 use crate::table::{Better, Table};
 
 /// A measured quantity. The order is that of [`TABLES`].
@@ -124,9 +122,9 @@ impl Report {
         Self(TABLES.map(|(id, title, unit, about)| {
             let better = if unit == RATE { Better::Higher } else { Better::Lower };
             let base = match about {
-                MESH | BALANCED | ORDERS => Kind::Typed.label(),
+                MESH | BALANCED | ORDERS => Kind::TYPED.label,
                 TAUGHT => taught::BARE,
-                _ => Kind::Floor.label(),
+                _ => Kind::FLOOR.label,
             };
             Table::new(id, title, unit, better).about(about).base(base)
         }))
@@ -134,11 +132,11 @@ impl Report {
 
     /// Adds the value of one round.
     pub(super) fn add(&mut self, kind: Kind, metric: Metric, size: usize, value: f64) {
-        self.0[metric as usize].cell(kind.role(), kind.label(), &column(size)).push(value);
+        self.0[metric as usize].cell(kind.role, kind.label, &column(size)).push(value);
     }
 
     /// Adds one round of balanced calls.
-    pub(super) fn add_balanced(&mut self, row: &Balancing, size: usize, throughput: Throughput) {
+    pub(super) fn add_balanced(&mut self, row: &Row, size: usize, throughput: Throughput) {
         let Throughput { calls, cpu } = throughput;
         for (metric, value) in [(Metric::BalancedCalls, calls), (Metric::BalancedCpu, cpu)] {
             self.0[metric as usize].cell(row.role, row.label, &column(size)).push(value);
@@ -146,7 +144,7 @@ impl Report {
     }
 
     /// Adds one round of taught calls, with the latency of a lone call in microseconds.
-    pub(super) fn add_taught(&mut self, row: &Style, throughput: Throughput, lone_latency: f64) {
+    pub(super) fn add_taught(&mut self, row: &Row, throughput: Throughput, lone_latency: f64) {
         for (metric, value) in [
             (Metric::TaughtCalls, throughput.calls),
             (Metric::TaughtCpu, throughput.cpu),
@@ -157,7 +155,7 @@ impl Report {
     }
 
     /// Adds the CPU time of one round of orders.
-    pub(super) fn add_order(&mut self, row: &Framework, shape: Shape, size: usize, cpu: f64) {
+    pub(super) fn add_order(&mut self, row: &Row<Measure>, shape: Shape, size: usize, cpu: f64) {
         let metric = match shape {
             Shape::Read => Metric::OrderRead,
             Shape::Kept => Metric::OrderKept,
@@ -167,15 +165,15 @@ impl Report {
     }
 
     pub(super) fn add_lone_node(&mut self, kilobytes: f64) {
-        let kind = Kind::Typed;
+        let kind = Kind::TYPED;
         let table = &mut self.0[Metric::LoneNode as usize];
-        table.add(kind.role(), kind.label(), "alone", vec![kilobytes]);
+        table.add(kind.role, kind.label, "alone", vec![kilobytes]);
     }
 
     /// Adds the value of one round of a mesh.
-    pub(super) fn add_mesh(&mut self, mesh: Mesh, metric: Metric, value: f64) {
+    pub(super) fn add_mesh(&mut self, mesh: &Row, metric: Metric, value: f64) {
         let group = format!("{} nodes", mesh::NODES);
-        self.0[metric as usize].cell(mesh.role(), mesh.label(), &group).push(value);
+        self.0[metric as usize].cell(mesh.role, mesh.label, &group).push(value);
     }
 
     /// Returns the tables that have values.

@@ -1,4 +1,4 @@
-//! [`Style`]: the call that the guides teach, beside the best case.
+//! The call that the guides teach, beside the best case.
 //!
 //! The *taught* call is balanced over four members and encrypted. Its method needs a condition, and
 //! its handler yields once. The *bare* call has none of that. Both have messages of the same shape.
@@ -9,10 +9,8 @@ use bytes::Bytes;
 use chinwag::{Balanced, Runtime, Secret};
 use chinwag_tokio::{Status, View, message, service};
 
-use super::contender::{Caller, Contender, Setup, on_tokio};
+use super::contender::{Caller, Row, Setup, on_tokio};
 use super::node::{NAME, Nodes, Typed};
-#[cfg(feature = "peers")]
-use super::peers::TarpcTaught;
 use super::{CONNECTIONS, counted};
 use crate::table::Role;
 
@@ -25,22 +23,11 @@ pub const TAUGHT: &str = "chinwag, as taught";
 /// The name of the bare call in the tables of the taught call.
 pub(super) const BARE: &str = "chinwag, bare";
 
-/// A framework, and the way in which it calls.
-pub(super) struct Style {
-    pub(super) label: &'static str,
-    pub(super) role: Role,
-    pub(super) start: fn() -> Box<dyn Contender>,
-}
-
-impl Style {
-    /// All that are enabled in this build.
-    pub(super) const EVERY: &[Self] = &[
-        Self { label: BARE, role: Role::Chinwag, start: on_tokio::<Typed> },
-        Self { label: TAUGHT, role: Role::Main, start: on_tokio::<Depots> },
-        #[cfg(feature = "peers")]
-        Self { label: "tarpc, as taught", role: Role::Peer, start: on_tokio::<TarpcTaught> },
-    ];
-}
+/// chinwag's rows.
+pub(super) const ROWS: &[Row] = &[
+    Row::new(BARE, Role::Chinwag, on_tokio::<Typed>),
+    Row::new(TAUGHT, Role::Main, on_tokio::<Depots>),
+];
 
 /// Runs `callers` callers, each of which makes `count` taught calls, for a counter of instructions.
 pub fn taught_calls(callers: usize, count: u64) {

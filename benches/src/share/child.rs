@@ -13,9 +13,6 @@ use clap::{Parser, ValueEnum};
 use cpu_time::ProcessTime;
 use stats_alloc::{Region, StatsAlloc};
 
-#[global_allocator]
-static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
-
 /// The figures of the last run. The simulator runs a seed twice.
 static FIGURES: Mutex<[f64; 2]> = Mutex::new([0.0; 2]);
 
@@ -31,8 +28,9 @@ enum Kind {
     Topics,
 }
 
+/// Measures what the command line names. `allocator` must be the global allocator.
 #[expect(clippy::print_stdout, reason = "what it is for")]
-fn main() {
+pub fn main(allocator: &'static StatsAlloc<System>) {
     let Args { kind, count } = Args::parse();
     check(1..2, |world| async move {
         let boot = |node: Node| async move {
@@ -43,7 +41,7 @@ fn main() {
         let [writer, reader] = [0, 1].map(|host| handles.get(host).expect("it runs"));
         world.run_for(secs(10)).await;
         let (mut changes, mut subscriptions) = (reader.0.watch(""), Vec::new());
-        let (region, began) = (Region::new(&ALLOCATOR), cpu_micros());
+        let (region, began) = (Region::new(allocator), cpu_micros());
         let names = (0..count).map(|number| format!("item/{number:06}"));
         match kind {
             Kind::Entries => {

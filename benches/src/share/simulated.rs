@@ -8,7 +8,7 @@ use chinwag_leases::Leases;
 use chinwag_share::{Change, Registry, RegistryExtension, TopicsExtension};
 use chinwag_sim::{World, check, millis, secs};
 
-use crate::{Failure, Figures, IDLE_TIME};
+use super::{Failure, Figures, IDLE_TIME};
 
 pub(crate) const VOTERS: [u64; 3] = [1, 2, 3];
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use chinwag_benches::table::{Better, Role, Table};
 use chinwag_share::{Item, TopicsExtension};
 use chinwag_tokio::{Node, View, message, service};
 use tokio::time::{Instant, sleep};
 
-use crate::Failure;
+use super::Failure;
+use crate::table::{Better, Role, Table};
 
 const ONE_WAY: &str = "chinwag, one-way messages";
 

@@ -1,15 +1,17 @@
-//! The CPU time of one story: without tokio, with it, and in turmoil.
+//! The CPU time of one story: without tokio, with it, and in the simulators of peers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use chinwag::{Node, View, message, service};
-use chinwag_benches::harness::process_cpu_time;
-use chinwag_benches::table::{Better, Role, Table};
 use chinwag_sim::{World, check, secs};
 
-const HOSTS: u32 = 5;
+use crate::harness::process_cpu_time;
+use crate::table::{Better, Role, Table};
+
+/// The number of hosts in the story.
+pub const HOSTS: u32 = 5;
 
 const ABOUT: &str = "The CPU time of a story with five hosts and one virtual minute. Each host \
     sleeps, calls the next one with eight bytes, and repeats that. With tokio, the callers are \
@@ -18,15 +20,24 @@ const ABOUT: &str = "The CPU time of a story with five hosts and one virtual min
 
 /// The work of each host.
 #[derive(Clone, Copy)]
-struct Work {
-    calls: u32,
+pub struct Work {
+    /// The number of calls.
+    pub calls: u32,
     /// The sleep before each call.
-    pause: Duration,
+    pub pause: Duration,
     /// The virtual time of the story, in which the calls must end.
-    lasts: Duration,
+    pub lasts: Duration,
 }
 
-pub(super) fn measure(rounds: usize, seconds: u32) -> Table {
+/// Another project's simulator.
+pub struct Simulator {
+    /// Its name in tables.
+    pub name: &'static str,
+    /// Runs the story, and returns the number of its runs.
+    pub run: fn(Work) -> u32,
+}
+
+pub(super) fn measure(peers: &[Simulator], rounds: usize, seconds: u32) -> Table {
     let table = Table::new("sim-tokio", "A story with tokio", "ms of CPU", Better::Lower);
     let mut table = table.about(ABOUT).base("chinwag");
     for (group, rate) in [("idle", 0), ("50 calls a second", 10), ("500 calls a second", 100)] {
@@ -43,8 +54,9 @@ pub(super) fn measure(rounds: usize, seconds: u32) -> Table {
         for _ in 0..rounds {
             time(Role::Chinwag, "chinwag", |work| in_chinwag(work, Tasks::Node));
             time(Role::Main, "chinwag, tokio", |work| in_chinwag(work, Tasks::Tokio));
-            #[cfg(feature = "turmoil")]
-            time(Role::Peer, "turmoil", in_turmoil);
+            for peer in peers {
+                time(Role::Peer, peer.name, peer.run);
+            }
         }
     }
     table
@@ -101,38 +113,4 @@ async fn call_next(node: Node, work: Work, tasks: Tasks, done: Arc<AtomicU32>) {
         assert_eq!(*next.call(&Ping(number)).await.expect("answered"), number);
     }
     done.fetch_add(1, Ordering::Relaxed);
-}
-
-/// Runs the same work in turmoil, and returns the number of its runs.
-#[cfg(feature = "turmoil")]
-fn in_turmoil(work: Work) -> u32 {
-    use chinwag_sim::__internals::network::{LATENCY_JITTER, LATENCY_MIN};
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::time::sleep;
-    use turmoil::net::{TcpListener, TcpStream};
-
-    let mut sim = turmoil::Builder::new()
-        .simulation_duration(work.lasts + secs(1))
-        .min_message_latency(LATENCY_MIN)
-        .max_message_latency(LATENCY_MIN + LATENCY_JITTER)
-        .build();
-    for host in 0..HOSTS {
-        sim.client(format!("node{host}"), async move {
-            let (end, listener) = (sleep(work.lasts), TcpListener::bind("0.0.0.0:80").await?);
-            tokio::spawn(async move {
-                let (mut reader, mut writer) = listener.accept().await?.0.into_split();
-                tokio::io::copy(&mut reader, &mut writer).await
-            });
-            let mut next = TcpStream::connect((format!("node{}", (host + 1) % HOSTS), 80)).await?;
-            for number in 0..work.calls.into() {
-                sleep(work.pause).await;
-                next.write_u64(number).await?;
-                assert_eq!(next.read_u64().await?, number);
-            }
-            end.await;
-            Ok(())
-        });
-    }
-    sim.run().expect("all calls are answered in time");
-    1
 }

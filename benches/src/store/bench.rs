@@ -1,14 +1,12 @@
 //! `cargo bench -p chinwag-benches --bench store`: reads and writes on three processes, beside
-//! the `valkey-server` on `PATH`. Then puts that three replicas acknowledge, with
-//! `--features peers` beside datacake's store. Then watchers, and the bootstrap of a new replica
-//! with 100,000 and with 1,000,000 keys. About four minutes.
+//! the `valkey-server` on `PATH`. Then puts that three replicas acknowledge. Then watchers, and the
+//! bootstrap of a new replica with 100,000 and with 1,000,000 keys. About four minutes.
 //! `-- --quick` for one round of fewer documents; `-- --json FILE` for every value.
 
-use std::error::Error;
-
-use chinwag_benches::args::Common;
-use chinwag_benches::store::{Plan, bootstrap, filling, processes, run, watches};
 use clap::Parser;
+
+use super::{Fault, Plan, Row, bootstrap, filling, processes, run, watches};
+use crate::args::Common;
 
 #[derive(Parser)]
 #[command(about = "Reads and writes of small documents on three replicas on loopback")]
@@ -37,7 +35,11 @@ enum Part {
     Filling,
 }
 
-fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+/// Runs the bench as the command line says.
+///
+/// # Errors
+/// A contender fails.
+pub fn main(peers: &[Row]) -> Result<(), Fault> {
     processes::serve_if_replica()?;
     let Args { rounds, keys, only, common } = Args::parse();
     let is_quick = common.quick || common.test;
@@ -50,7 +52,12 @@ fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         Some(Part::Durable) => processes::durable::run(&plan, &keys)?,
         Some(Part::Filling) => filling::run(&keys)?,
         None => {
-            vec![processes::run(&plan)?, run(&plan)?, watches::run(&plan)?, bootstrap::run(&keys)?]
+            vec![
+                processes::run(&plan)?,
+                run(&plan, peers)?,
+                watches::run(&plan)?,
+                bootstrap::run(&keys)?,
+            ]
         }
     });
     Ok(())

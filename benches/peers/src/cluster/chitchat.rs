@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use chinwag_benches::cluster::{Death, Ending, START_EVERY, Sent, Virtual};
 use chitchat::transport::{ChannelTransport, Transport, TransportExt};
 use chitchat::{
     ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, ProtocolVersion,
@@ -15,7 +16,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::{Death, Ending, START_EVERY, Sent, Virtual, addr, nanos, node_at, seeds};
+use super::{addr, nanos, node_at, seeds};
 
 /// A cluster of chitchat's nodes, which gossip once a second, as often as the other projects probe.
 pub struct Chitchat {

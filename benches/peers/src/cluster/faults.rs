@@ -1,42 +1,17 @@
-//! Faults for a [`Cluster`](super::Cluster): stopped nodes, the resulting connection errors, and
-//! packet loss.
+//! Faults for a [`Cluster`](super::Cluster): stopped nodes, and the resulting connection errors.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chinwag_benches::cluster::{Death, Ending};
 use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::network::LATENCY_MIN;
-use chinwag_sim::fault::{Fault, Quality};
 
-use super::{ClusterEvent, Machine, Net, SECOND, nanos, node_at};
+use super::{ClusterEvent, Machine, Net, nanos, node_at};
 
 /// A stream to a host that is gone fails after this long.
 const GIVES_UP_AFTER: Duration = Duration::from_millis(1_500);
-
-/// The nanoseconds from a cluster's start until packet loss begins. All nodes must join first,
-/// because foca contacts its seeds once and leaves retries to its user.
-pub const LOSES_FROM: u64 = 30 * SECOND;
-
-/// The way in which a node stops.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// The host is gone too, so packets get no response.
-    Vanished,
-    /// Its process is killed: the kernel closes its connections, and refuses new ones.
-    Killed,
-}
-
-/// One node has declared another one dead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Death {
-    /// The time, in nanoseconds since the cluster began.
-    pub at: u64,
-    /// The node that has declared it.
-    pub observer: u32,
-    /// The node that it says is dead.
-    pub subject: u32,
-}
 
 /// A transport failure that is reported to a node.
 pub enum Notice<P> {
@@ -90,10 +65,4 @@ impl<M: Machine> Net<M> {
         self.queue
             .push(SimTime::from_nanos(self.now + after), ClusterEvent::Notice { node, of, notice });
     }
-}
-
-/// Returns the fault that loses `percent` of all packets, or `None` for 0.
-pub(super) fn loss(percent: u32) -> Option<Fault> {
-    let quality = Quality { loss: percent * 10_000, ..Quality::default() };
-    (percent > 0).then_some(Fault::Link { from: Vec::new(), to: Vec::new(), quality })
 }

@@ -5,15 +5,14 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use bytes::BufMut;
+use chinwag_benches::machines::membership::addr;
+use chinwag_benches::membership::{Machine, UPDATES};
 use foca::{
     Codec, Config, Header, Incarnation, Member, Message, NoCustomBroadcast, Notification,
     PostcardCodec, Runtime, State, Timer,
 };
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-
-use super::{Machine, UPDATES};
-use crate::machines::membership::addr;
 
 /// The id of the measured node.
 const LOCAL: u64 = 1;

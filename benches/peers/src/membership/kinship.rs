@@ -2,11 +2,10 @@
 
 use std::net::SocketAddr;
 
+use chinwag_benches::machines::membership::addr;
+use chinwag_benches::membership::{Machine, UPDATES};
 use kinship_core::{Config, Identity, Instant, Security, Transmit};
 use kinship_proto::{Alive, Codec, Limits, Message, NONCE_LEN, NodeId, PacketKind, Ping};
-
-use super::{Machine, UPDATES};
-use crate::machines::membership::addr;
 
 /// The id of the measured node.
 const LOCAL: u64 = 1;

@@ -10,12 +10,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use chinwag::Runtime;
+use chinwag_benches::rpc::{Caller, Setup};
 use datacake_rpc::{
     Channel, Handler, Request, RpcClient, RpcService, Server, ServiceRegistry, Status,
 };
 use rkyv_old::{Archive, Deserialize, Serialize};
 
-use super::super::contender::{Caller, Setup};
 use super::{ID, NAME};
 
 #[derive(Archive, Serialize, Deserialize)]

@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
 use chinwag::Runtime;
+use chinwag_benches::rpc::balanced::Order;
+use chinwag_benches::rpc::{Caller, Setup, Tls, Wire};
 use futures_lite::StreamExt;
 use serde::{Deserialize, Serialize};
 use tarpc::serde_transport::Transport;
@@ -16,9 +18,6 @@ use tarpc::tokio_serde::formats::Bincode;
 use tarpc::{client, context};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::super::balanced::Order;
-use super::super::contender::{Caller, Setup};
-use super::super::floor::{Tls, Wire};
 use super::{ID, NAME};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -203,7 +202,7 @@ impl Caller for Customer {
 }
 
 /// Opens a loopback connection behind `wire`, and returns both ends, the dialler's first.
-async fn connect<W: Wire>(wire: &W) -> [W::Stream; 2] {
+pub(super) async fn connect<W: Wire>(wire: &W) -> [W::Stream; 2] {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
     let dialled = TcpStream::connect(listener.local_addr().expect("bound"));
     let (dialled, (accepted, _)) =

@@ -1,20 +1,18 @@
 //! [`TarpcOrders`]: tarpc's caller, relay and origin of orders. A kept order is sent as an `Arc`,
 //! so nothing is cloned.
 
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use chinwag::Runtime;
+use chinwag_benches::rpc::orders::{Kept, Order, Servers, Shape};
+use chinwag_benches::rpc::{Caller, Wire};
 use futures_lite::StreamExt;
 use tarpc::serde_transport::Transport;
 use tarpc::server::{BaseChannel, Channel};
 use tarpc::tokio_serde::formats::Bincode;
 use tarpc::{client, context};
-use tokio::net::{TcpListener, TcpStream};
 
-use super::super::contender::Caller;
-use super::super::floor::Wire;
-use super::super::orders::{Kept, Order, Servers, Shape};
+use super::tarpc::connect;
 
 #[tarpc::service]
 trait Shop {
@@ -41,30 +39,23 @@ impl Shop for Server {
     }
 }
 
-pub(in crate::rpc) struct TarpcOrders {
+pub(super) struct TarpcOrders {
     origin: ShopClient,
     relay: ShopClient,
 }
 
 impl TarpcOrders {
-    pub(in crate::rpc) async fn start<W: Wire>(runtime: Arc<dyn Runtime>) -> Self {
+    pub(super) async fn start<W: Wire>(runtime: Arc<dyn Runtime>) -> Self {
         let wire = W::new(&*runtime);
         let origin = Server::Origin(Arc::new(Kept::new(Arc::new)));
-        let relay = Server::Relay(connect(&wire, origin.clone()).await);
-        Self { origin: connect(&wire, origin).await, relay: connect(&wire, relay).await }
+        let relay = Server::Relay(serve(&wire, origin.clone()).await);
+        Self { origin: serve(&wire, origin).await, relay: serve(&wire, relay).await }
     }
 }
 
-/// Opens a connection that `server` serves.
-async fn connect(wire: &impl Wire, server: Server) -> ShopClient {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
-    let dialled = TcpStream::connect(listener.local_addr().expect("bound"));
-    let (dialled, (accepted, _)) =
-        tokio::try_join!(dialled, listener.accept()).expect("it listens");
-    for stream in [&dialled, &accepted] {
-        stream.set_nodelay(true).expect("a socket");
-    }
-    let [near, far] = wire.open(dialled, accepted).await;
+/// Opens a connection that `server` serves, and returns its client.
+async fn serve(wire: &impl Wire, server: Server) -> ShopClient {
+    let [near, far] = connect(wire).await;
 
     let channel = BaseChannel::with_defaults(Transport::from((far, Bincode::default())));
     tokio::spawn(channel.execute(server.serve()).for_each(|handler| {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chinwag::Runtime;
+use chinwag_benches::rpc::balanced::Order;
+use chinwag_benches::rpc::{Caller, Setup, mesh};
 use http::uri::PathAndQuery;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Context, Poll, Service};
@@ -18,9 +20,6 @@ use tonic::transport::{
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
-use super::super::balanced::Order;
-use super::super::contender::{Caller, Setup};
-use super::super::mesh;
 use super::{ID, NAME};
 
 /// The host name in the certificate.
@@ -150,7 +149,7 @@ impl<const IS_ENCRYPTED: bool> Setup for Tonic<IS_ENCRYPTED> {
     }
 }
 
-/// The servers of a [`Mesh`](mesh::Mesh), each with a connection from every other node.
+/// The servers of a [`mesh`], each with a connection from every other node.
 pub(crate) struct TonicAllToAll(Vec<Tonic<true>>);
 
 impl Setup for TonicAllToAll {

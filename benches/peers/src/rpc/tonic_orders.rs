@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
+use chinwag_benches::rpc::Caller;
+use chinwag_benches::rpc::orders::{Kept, Order, Servers, Shape};
 use http::uri::PathAndQuery;
 use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message};
@@ -15,8 +17,6 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-use super::super::contender::Caller;
-use super::super::orders::{Kept, Order, Servers, Shape};
 use super::tonic::listen;
 
 const TOTAL: &str = "/bench.Shop/Total";
@@ -112,13 +112,13 @@ where
     reply.expect("answered").into_inner()
 }
 
-pub(in crate::rpc) struct TonicOrders {
+pub(super) struct TonicOrders {
     origin: Channel,
     relay: Channel,
 }
 
 impl TonicOrders {
-    pub(in crate::rpc) async fn start(is_encrypted: bool) -> Self {
+    pub(super) async fn start(is_encrypted: bool) -> Self {
         let orders = Kept::new(|order| Shared(Arc::new(order)));
         let origin = listen(Server::Origin(Arc::new(orders)), is_encrypted);
         let relay = Server::Relay(origin.connect().await.expect("it listens"));

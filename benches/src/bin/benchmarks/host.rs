@@ -61,17 +61,10 @@ fn kernel() -> String {
     fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned()
 }
 
-/// `name version` of each of [`PACKAGES`], as `Cargo.lock` has them.
+/// `name version` of each of [`PACKAGES`], as `benches/peers/Cargo.lock` has them.
 fn packages() -> Vec<String> {
-    let args = [
-        "tree",
-        "--locked",
-        "--package",
-        "chinwag-benches",
-        "--all-features",
-        "--edges",
-        "normal,dev",
-    ];
+    let args =
+        ["tree", "--locked", "--manifest-path", "benches/peers/Cargo.toml", "--edges", "normal"];
     let tree = said("cargo", &[&args[..], &["--prefix", "none", "--format", "{p}"]].concat())
         .unwrap_or_default();
     let mut packages: Vec<String> = tree

@@ -21,6 +21,9 @@ of the two figures. On a noisy host, it can even be below 1 beside the greater f
 /// The heading of the page's last section, which no bench writes and every run keeps.
 const EXPERIMENTS: &str = "\n## Experiments\n";
 
+/// The benches that `benches/peers` does not have.
+const WITHOUT_PEERS: [&str; 3] = ["leases", "growth", "core"];
+
 /// A page that is being written.
 pub(crate) struct Page {
     text: String,
@@ -44,9 +47,13 @@ impl Page {
 
     pub(crate) fn section(&mut self, title: &str, bench: &str) {
         self.said.clear();
-        self.text += &format!(
-            "\n## {title}\n\n`cargo bench -p chinwag-benches --features peers --bench {bench}`\n"
-        );
+
+        let package = if WITHOUT_PEERS.contains(&bench) {
+            "-p chinwag-benches"
+        } else {
+            "--manifest-path benches/peers/Cargo.toml"
+        };
+        self.text += &format!("\n## {title}\n\n`cargo bench {package} --bench {bench}`\n");
     }
 
     pub(crate) fn table(&mut self, table: &Table) {

@@ -13,9 +13,11 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, version::T
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 /// A layer over TCP.
-pub(in crate::rpc) trait Wire: Send + Sync + 'static {
+pub trait Wire: Send + Sync + 'static {
+    /// One end of a connection.
     type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
 
+    /// Returns the layer, with the cryptography of `runtime` if it encrypts.
     fn new(runtime: &dyn Runtime) -> Self;
 
     /// Returns both ends of a connection, the dialler's first.
@@ -30,7 +32,7 @@ pub(in crate::rpc) trait Wire: Send + Sync + 'static {
 }
 
 /// Unencrypted TCP.
-pub(in crate::rpc) struct Plain;
+pub struct Plain;
 
 impl Wire for Plain {
     type Stream = TcpStream;
@@ -49,7 +51,7 @@ impl Wire for Plain {
 }
 
 /// TLS 1.3 by tokio-rustls, with the algorithms that chinwag uses.
-pub(in crate::rpc) struct Tls {
+pub struct Tls {
     connector: TlsConnector,
     acceptor: TlsAcceptor,
 }

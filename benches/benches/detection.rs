@@ -1,0 +1,7 @@
+//! The bench `detection`, without peers.
+
+use chinwag_benches::detection;
+
+fn main() {
+    detection::main(&[]);
+}
