@@ -1,49 +1,9 @@
-//! `cargo bench -p chinwag-benches --bench rpc`: calls over loopback TCP beside a minimal
-//! baseline (`floor`) and, with `--features peers`, other frameworks. About fourteen minutes.
-//!
-//! `-- --quick` for half a minute; `-- --only 32,typed,one` for some sizes, contenders or parts of
-//! it (`--alone` without the floor, for a profiler); `-- --json FILE` for every value.
+//! The bench `rpc`, without peers.
 
-use std::time::Duration;
+use std::path::Path;
 
-use chinwag_benches::args::Common;
-use chinwag_benches::rpc::{Only, Plan};
-use clap::Parser;
-
-#[derive(Parser)]
-#[command(about = "Calls over loopback TCP, beside a minimal baseline")]
-struct Args {
-    /// Rounds of all cells [default: 9; --quick: 3]
-    #[arg(long)]
-    rounds: Option<usize>,
-    /// Milliseconds a cell [default: 100; --quick: 40]
-    #[arg(long)]
-    time: Option<u64>,
-    /// Only some contenders, sizes (32,1k,64k,1m; balanced also 4k,8k,16k; orders 1k,16k,256k)
-    /// and parts (latency,one,four,behind,allocations,memory,mesh,balanced,taught,orders)
-    #[arg(long, value_parser = Only::parse, default_value = "")]
-    only: Only,
-    /// Without the floor, unless it is named
-    #[arg(long)]
-    alone: bool,
-    #[command(flatten)]
-    common: Common,
-}
+use chinwag_benches::rpc;
 
 fn main() {
-    let args = Args::parse();
-    let (rounds, time) = match (args.common.test, args.common.quick) {
-        (true, _) => (1, 2),
-        (_, true) => (3, 40),
-        _ => (9, 100),
-    };
-    let plan = Plan {
-        rounds: args.rounds.unwrap_or(rounds).max(1),
-        time: Duration::from_millis(args.time.unwrap_or(time)),
-        only: args.only,
-        is_alone: args.alone,
-        child: env!("CARGO_BIN_EXE_rpc-child").into(),
-        is_verbose: !args.common.test,
-    };
-    args.common.report(plan.run());
+    rpc::main(&rpc::Peers::default(), Path::new(env!("CARGO_BIN_EXE_rpc-child")));
 }

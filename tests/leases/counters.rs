@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, error::Error};
 
+use chinwag::leases::{BoxError, Kept, Leases, Loading, Slots};
 use chinwag::{Node, Status, View, message, service};
-use chinwag_leases::{BoxError, Kept, Leases, Loading, Slots};
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Shard {
@@ -45,7 +45,7 @@ pub(crate) const SLOW_LOAD: &str = "slow load";
 async fn load(slot: Loading) -> Result<Shard, BoxError> {
     let view = Node::current().map(|node| node.members());
     if view.is_some_and(|view| view.local().metadata.get(SLOW_LOAD).is_some()) {
-        chinwag::NodeRuntime::current().sleep(chinwag_sim::secs(30)).await;
+        chinwag::NodeRuntime::current().sleep(chinwag::sim::secs(30)).await;
     }
     Ok(Shard { since: slot.token(), counts: BTreeMap::new() })
 }
