@@ -2,9 +2,9 @@
 //! (`docs/protocol.md` §5.6).
 //!
 //! One sender has two channels to one receiver. A message *begins* when its handler starts. No
-//! message may begin twice or out of order. One that never begins must be reported as lost, and each
-//! loss needs a cause. After the faults, all queues must drain. Some inputs garble the receiver's
-//! bytes, and then the sender only has to survive.
+//! message may begin twice or out of order. One that never begins must be reported as lost, and
+//! each loss needs a cause. After the faults, all queues must drain. Some inputs garble the
+//! receiver's bytes, and then the sender only has to survive.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::rpc::channel::{
-    Arrival, Carrier, Channel, Group, Intake, Label, Message, Records, Standing, Ticket,
+    Arrival, Carrier, Channel, Group, Intake, Label, Message, QueuePlace, Records, Standing,
 };
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
@@ -60,7 +60,7 @@ struct Wire {
 struct SendingEnd {
     channel: Channel,
     wire: Option<usize>,
-    waiting: Vec<(Ticket, usize)>,
+    waiting: Vec<(QueuePlace, usize)>,
     /// The number below which all messages were checked.
     checked: u64,
 }
@@ -174,7 +174,7 @@ impl World {
         waiting.extend(
             channel
                 .join(self.now.mono, Group(len as u64), &message(which, 0, len))
-                .map(|ticket| (ticket, len)),
+                .map(|place| (place, len)),
         );
     }
 
@@ -182,12 +182,12 @@ impl World {
     fn claim(&mut self, which: usize, choice: u8) {
         let SendingEnd { channel, waiting, .. } = &mut self.sending_ends[which];
         let Some(at) = usize::from(choice / 4).checked_rem(waiting.len()) else { return };
-        let (ticket, len) = waiting[at];
-        let standing = channel.standing(ticket);
-        assert_eq!(standing == Standing::Waiting, channel.called() < ticket.number());
+        let (place, len) = waiting[at];
+        let standing = channel.standing(place);
+        assert_eq!(standing == Standing::Waiting, channel.called() < place.number());
         if standing != Standing::Waiting || choice.is_multiple_of(4) {
             waiting.remove(at);
-            channel.leave(ticket);
+            channel.leave(place);
         }
         if matches!(standing, Standing::First | Standing::Behind) {
             channel.accept(self.now.mono, message(which, channel.end(), len));

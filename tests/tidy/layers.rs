@@ -40,7 +40,7 @@ const LAB: &[&str] =
     &["timers", "checker", "protocol", "ledger", "workload", "search", "experiments", "cli"];
 const LINK: &[&str] = &[
     "state",
-    "gate",
+    "backlog_gate",
     "handle",
     "call",
     "one_way",
@@ -60,7 +60,7 @@ const STACK: &[&str] = &[
     "ids",
     "output",
     "socket",
-    "admission",
+    "peer_check",
     "requests",
     "link",
     "links",

@@ -1,4 +1,4 @@
-//! [`Gate`]: whether one direction of a socket is worth a try.
+//! [`ReadinessGate`]: whether one direction of a socket is worth a try.
 //!
 //! A task is woken for many reasons, and asks all it has each time. Without a gate every such
 //! question is one to the system: four of five reads of a small call would find nothing. async-io's
@@ -14,7 +14,7 @@ mod tests;
 
 /// One direction of one socket: open until a try would block, and again once async-io says that the
 /// next one would not.
-pub(crate) struct Gate {
+pub(crate) struct ReadinessGate {
     state: Arc<State>,
     /// Wakes `state`. One for good, so that async-io need not wake one for another's sake.
     waker: Waker,
@@ -30,7 +30,7 @@ struct Opening {
     task: Option<Waker>,
 }
 
-impl Gate {
+impl ReadinessGate {
     pub(crate) fn new() -> Self {
         let state = Arc::new(State(Mutex::new(Opening { is_open: true, task: None })));
         Self { waker: state.clone().into(), state, is_drained: false }

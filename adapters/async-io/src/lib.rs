@@ -38,7 +38,7 @@ use chinwag::runtime::{
     lift_tcp_unsent_limit, limit_tcp_backoff, raise_tcp_receive_buffer,
 };
 
-use gate::Gate;
+use gate::ReadinessGate;
 
 /// Everything of a [`Runtime`](chinwag::Runtime) but its tasks, method for method.
 #[allow(
@@ -173,13 +173,13 @@ impl Timer for Alarm {
 /// A socket, and whether reading and writing it are worth a try.
 struct Socket<T> {
     io: Async<T>,
-    incoming: Gate,
-    outgoing: Gate,
+    incoming: ReadinessGate,
+    outgoing: ReadinessGate,
 }
 
 impl<T> Socket<T> {
     fn new(io: Async<T>) -> Self {
-        Self { io, incoming: Gate::new(), outgoing: Gate::new() }
+        Self { io, incoming: ReadinessGate::new(), outgoing: ReadinessGate::new() }
     }
 
     fn poll_in<R>(

@@ -7,7 +7,7 @@ use chinwag_lab::protocol::{DeclaredDeath, Setup, World};
 use chinwag_sim::__internals::base::choices::Seeded;
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_sim::__internals::checker::tally::Tally;
+use chinwag_sim::__internals::checker::counters::RunCounters;
 use chinwag_sim::__internals::fault::Plan;
 
 use super::{Death, Ending, LOSES_FROM, SEEDS, START_EVERY, Sent, Virtual, loss};
@@ -59,7 +59,7 @@ impl Virtual for Chinwag {
     }
 
     fn sent(&self) -> Sent {
-        let Tally { datagrams, datagram_bytes, stream_bytes, .. } = self.world.tally();
+        let RunCounters { datagrams, datagram_bytes, stream_bytes, .. } = self.world.counters();
         Sent { datagrams, datagram_bytes, stream_bytes }
     }
 

@@ -22,7 +22,7 @@ impl Host {
 
 /// The decision on a new incoming connection: there is capacity, or a limit is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(super) enum Occupancy {
     Free,
     /// The peer's host has reached its limit of non-member connections.
     HostFull,
@@ -40,11 +40,11 @@ pub(super) fn admit(
     connections: usize,
     host: Option<Host>,
     strangers: impl Iterator<Item = Option<Host>>,
-) -> Admission {
+) -> Occupancy {
     let per_host_max = per_host_max(connections_max);
     // Fast path: with so few connections, no limit can be reached.
     if connections < per_host_max.min(connections_max) {
-        return Admission::Free;
+        return Occupancy::Free;
     }
 
     let strangers_max = strangers_max(connections_max);
@@ -57,11 +57,11 @@ pub(super) fn admit(
 
     // The host's limit comes first, because it narrows which connection may be closed to make room.
     if same_host_count >= per_host_max {
-        Admission::HostFull
+        Occupancy::HostFull
     } else if stranger_count >= strangers_max || connections >= connections_max {
-        Admission::Full
+        Occupancy::Full
     } else {
-        Admission::Free
+        Occupancy::Free
     }
 }
 
@@ -94,7 +94,7 @@ mod tests {
             for number in 0..hosts {
                 let all = members + strangers.len();
                 let from = host(number);
-                if admit(connections_max, all, from, strangers.iter().copied()) == Admission::Free {
+                if admit(connections_max, all, from, strangers.iter().copied()) == Occupancy::Free {
                     strangers.push(from);
                 }
             }
@@ -119,7 +119,7 @@ mod tests {
         }
         // A refused host is admitted once another connection has closed.
         let fewer = strangers[1..].iter().copied();
-        assert_eq!(admit(256, 127, host(200), fewer), Admission::Free);
+        assert_eq!(admit(256, 127, host(200), fewer), Occupancy::Free);
     }
 
     #[test]

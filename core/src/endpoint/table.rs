@@ -18,7 +18,7 @@ use super::action::{Action, Close, ConnectionId, NoConnection, WrongPeer};
 use super::backoffs::{Backoffs, Reach};
 use super::entry::{Entry, HeldRun};
 use super::limits::{DIALS_CROSS_WITHIN, STRANGER_IDLE_MIN, WORKED_AFTER};
-use super::strangers::{Admission, Host, admit, per_host_max, strangers_max};
+use super::strangers::{Host, Occupancy, admit, per_host_max, strangers_max};
 use crate::id::{Epoch, NodeId};
 use crate::membership::{Destination, Event, Member};
 use crate::rpc::{Hello, PeerHello};
@@ -262,10 +262,10 @@ impl Table {
         let host = from.map(|addr| Host::of(addr.ip()));
         let hosts = self.strangers().map(Entry::host);
         let has_room = match admit(self.connections_max, self.len(), host, hosts) {
-            Admission::Free => true,
-            Admission::Full => self.close_idle_stranger(now, idle_since),
+            Occupancy::Free => true,
+            Occupancy::Full => self.close_idle_stranger(now, idle_since),
             // Closing a connection from another host would leave this host at its limit.
-            Admission::HostFull => self.displace(now, |entry| {
+            Occupancy::HostFull => self.displace(now, |entry| {
                 let since = idle_since(entry.id)?;
                 (entry.host() == host).then_some(since)
             }),

@@ -71,7 +71,7 @@ pub use wire::transmit::{SLICES_MAX, Transmit};
 pub(crate) mod internal {
     pub use super::connection::guest::{GUEST_SHARE_DIVISOR, GuestBudget};
     pub use super::flow::receive_budgets::RequestCharge;
-    pub use super::recv::handler_queue::{Admission, HandlerQueue};
+    pub use super::recv::handler_queue::{HandlerQueue, HandlerState};
     pub use super::recv::refusals::RefusedCalls;
     pub use super::stream::event::Flush;
     pub use super::wire::hello::{MAGIC, archive_format};

@@ -14,10 +14,10 @@ mod keyring;
 mod machine;
 mod opened;
 mod peers;
+pub(crate) mod replay_window;
 mod runs;
 mod sending;
 mod sessions;
-pub(crate) mod window;
 
 pub use keyring::{KEYS_MAX, KeyError, KeyId, ParseKeyIdError};
 pub use machine::{Mode, OVERHEAD, Seal};

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use super::keyring::KeyId;
 use super::opened::SealedBy;
-use super::window::Window;
+use super::replay_window::ReplayWindow;
 use super::{Cryptography, Salt};
 use crate::clock::Timestamp;
 use crate::id::NodeId;
@@ -42,7 +42,7 @@ impl<C: Cryptography> Subkey<C> {
 pub(super) struct Session<C: Cryptography> {
     pub(super) key_id: KeyId,
     pub(super) subkey: Subkey<C>,
-    pub(super) window: Window,
+    pub(super) window: ReplayWindow,
     /// The only node that may send in this session.
     pub(super) sender: NodeId,
     /// The replay threshold: datagrams stamped at or before it may have been received before.
@@ -53,7 +53,7 @@ pub(super) struct Session<C: Cryptography> {
 
 impl<C: Cryptography> Session<C> {
     pub(super) fn new(key_id: KeyId, subkey: Subkey<C>, sender: NodeId, floor: Timestamp) -> Self {
-        Self { key_id, subkey, window: Window::new(), sender, floor, newest: floor }
+        Self { key_id, subkey, window: ReplayWindow::new(), sender, floor, newest: floor }
     }
 
     /// Marks `counter` as seen, for a datagram with a valid tag. Returns `false` if `stamp` is not

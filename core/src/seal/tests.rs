@@ -17,8 +17,8 @@ use hkdf::Hkdf;
 use sha2::{Digest, Sha256};
 
 use super::machine::OVERHEAD;
+use super::replay_window::{ReplayWindow, WINDOW};
 use super::sessions::SESSIONS_MAX;
-use super::window::{WINDOW, Window};
 use super::*;
 use crate::clock::Timestamp;
 use crate::id::{Epoch, Fence, NodeId};
@@ -380,7 +380,7 @@ fn a_session_has_one_sender() {
 fn s2_9_the_window_takes_each_counter_once() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
-        let mut window = Window::new();
+        let mut window = ReplayWindow::new();
         let mut taken = BTreeSet::new();
         let mut newest = 0_u64;
         for _ in 0..3_000 {

@@ -5,8 +5,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use core::mem::replace;
 
-use super::admission::Admission;
 use super::output::Output;
+use super::peer_check::PeerCheck;
 use super::requests::Requests;
 use super::socket::Socket;
 use crate::drain::link::{LinkFacts, is_busy};
@@ -32,7 +32,7 @@ pub(super) struct Link {
     /// The stage of which this node's channels last heard.
     reported_stage: Stage,
     receiver: Receiver,
-    admission: Admission,
+    peer_check: PeerCheck,
     /// When the link was created, or last carried a call or gossip.
     used_at: Instant,
     /// The end of the stream, until the events before it have been taken.
@@ -74,7 +74,7 @@ impl Link {
             was_refused: false,
             reported_stage: Stage::Greeting,
             receiver,
-            admission: Admission::default(),
+            peer_check: PeerCheck::default(),
             used_at: now.mono,
             end: None,
             trouble: None,
@@ -125,8 +125,8 @@ impl Link {
 
     pub(super) fn handle_verified(&mut self, now: Now, is_genuine: bool) {
         if is_genuine {
-            self.admission.handle_verified();
-        } else if self.admission.is_unverified() {
+            self.peer_check.handle_verified();
+        } else if self.peer_check.is_unverified() {
             self.note_trouble("its certificate is not that of the node in its hello");
             self.refuse_peer(now);
         }
@@ -135,7 +135,7 @@ impl Link {
     /// Runs the timers that are due. A lifeline stays open while it is idle. Returns whether the
     /// connection is silent, so that a test dial is due.
     pub(super) fn handle_timeout(&mut self, now: Now, is_lifeline: bool) -> bool {
-        if self.admission.poll_timeout().is_some_and(|at| at <= now.mono) {
+        if self.peer_check.poll_timeout().is_some_and(|at| at <= now.mono) {
             self.note_trouble("the driver did not verify its certificate in time");
             self.refuse_peer(now);
         }
@@ -178,21 +178,21 @@ impl Link {
             && self.connection.is_closed()
         {
             self.trouble = Some(wrong.to_string());
-            self.admission.refuse();
+            self.peer_check.refuse();
         }
     }
 
     /// Ends the connection and its lingering at once, because the node has left.
     pub(super) fn abort(&mut self, now: Now) {
         self.note_trouble("this node has left");
-        if self.admission.is_unverified() {
-            self.admission.refuse();
+        if self.peer_check.is_unverified() {
+            self.peer_check.refuse();
         }
         self.connection.handle_closed(now);
     }
 
     fn refuse_peer(&mut self, now: Now) {
-        self.admission.refuse();
+        self.peer_check.refuse();
         self.connection.handle_wrong_peer(now);
     }
 
@@ -204,10 +204,10 @@ impl Link {
 
     // ---- output ----
 
-    /// Returns the next event of the connection, as [`Admission::poll_event`] does.
+    /// Returns the next event of the connection, as [`PeerCheck::poll_event`] does.
     #[inline]
     pub(super) fn poll_event(&mut self, now: Now, is_certified: bool) -> Option<Event> {
-        let event = self.admission.poll_event(now.mono, &mut self.connection, is_certified)?;
+        let event = self.peer_check.poll_event(now.mono, &mut self.connection, is_certified)?;
         self.used_at = now.mono;
         Some(event)
     }
@@ -236,7 +236,7 @@ impl Link {
     /// Returns the end of the stream once no event precedes it, and closes the connection then. An
     /// earlier `GoAway` decides whether that end is a sign of a crash.
     pub(super) fn poll_end(&mut self, now: Now) -> Option<StreamEnd> {
-        if self.admission.is_unverified() || self.admission.has_events(&self.connection) {
+        if self.peer_check.is_unverified() || self.peer_check.has_events(&self.connection) {
             return None;
         }
 
@@ -248,8 +248,8 @@ impl Link {
     /// Returns the next instruction for the driver. Nothing is written while events wait, because
     /// the queued calls may be meant for another node than the one in the hello.
     pub(super) fn poll_output(&mut self, now: Now) -> Option<Output> {
-        if self.admission.is_unverified() {
-            return Some(Output::Verify(self.socket.id(), self.admission.poll_question()?));
+        if self.peer_check.is_unverified() {
+            return Some(Output::Verify(self.socket.id(), self.peer_check.poll_question()?));
         }
         if self.has_news() {
             return None;
@@ -265,7 +265,7 @@ impl Link {
         let timeouts = [
             self.connection.poll_timeout(),
             self.socket.poll_timeout(),
-            self.admission.poll_timeout(),
+            self.peer_check.poll_timeout(),
             self.idle_at(),
             silence,
         ];
@@ -281,16 +281,16 @@ impl Link {
 
     /// Returns whether an event, the end of the stream or unsent calls are waiting to be taken.
     pub(super) fn has_news(&self) -> bool {
-        if self.admission.is_unverified() {
+        if self.peer_check.is_unverified() {
             return false;
         }
-        let has_events = self.admission.has_events(&self.connection);
+        let has_events = self.peer_check.has_events(&self.connection);
         has_events || self.end.is_some() || self.connection.has_unsent()
     }
 
     /// Returns the hello of the peer once it is admitted, also after the connection's end.
     pub(super) fn peer(&self) -> Option<&PeerHello> {
-        self.admission.peer()
+        self.peer_check.peer()
     }
 
     /// Returns the member that was dialled, or else the one that has dialled.
@@ -316,7 +316,7 @@ impl Link {
             peer: self.peer(),
             downloads,
             has_stream: self.socket.is_open(),
-            is_unverified: self.admission.is_unverified(),
+            is_unverified: self.peer_check.is_unverified(),
             has_unwritten: self.socket.unsent().is_some(),
             used_at: self.used_at,
         }

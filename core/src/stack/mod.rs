@@ -23,7 +23,7 @@
 //
 //   ids, output   the public types
 //   socket        one stream: dial, write, linger, close
-//   admission     holds a connection's events back until its peer is the right node
+//   peer_check    holds a connection's events back until its peer is the right node
 //   requests      the peer's open calls on one connection
 //   link          one connection with those three parts, and its timers
 //   links         all links, and which of them need attention
@@ -39,7 +39,6 @@
 //   leave         the work that a leave waits for
 //   router        passes events between the endpoint and the links
 //   machine       `Stack`
-mod admission;
 mod backpressure;
 mod calls;
 mod credit;
@@ -52,6 +51,7 @@ mod machine;
 mod mailboxes;
 mod outboxes;
 mod output;
+mod peer_check;
 mod readers;
 mod requests;
 mod router;

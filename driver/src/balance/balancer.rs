@@ -5,7 +5,7 @@
 //! member, but still gets enough calls to warm a cache or to answer a long poll.
 //!
 //! A member's *backlog* is the number of its open calls that no later call has overtaken. A
-//! *survey* summarises how well all candidates are doing, and is cached for a short time.
+//! *health summary* says how well all candidates are doing, and is cached for a short time.
 
 mod candidates;
 mod lacking;
@@ -18,7 +18,7 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::{Preference, Topology};
 use chinwag_core::time::Instant;
 
-use self::candidates::Survey;
+use self::candidates::HealthSummary;
 pub(crate) use self::candidates::{CandidateSets, Candidates};
 pub(crate) use self::lacking::{
     CHECK_INTERVAL, Lacking, LackingMethod, Missing, RecordAge, Refusal,
@@ -259,19 +259,19 @@ impl Balancer {
             return false;
         }
 
-        // A new ejection needs a new survey, because the others may have just fallen sick too.
-        if let Some(survey) = among.recent_survey(now) {
-            let is_ejected = record.has_substitute(now, symptom, survey);
+        // A new ejection needs a new summary, because the others may have just fallen sick too.
+        if let Some(health) = among.recent_health(now) {
+            let is_ejected = record.has_substitute(now, symptom, health);
             let is_new_ejection = is_ejected && !record.is_reported;
             if !is_new_ejection {
                 return is_ejected;
             }
         }
 
-        let survey = self.survey(now, among);
-        among.set_survey(now, survey);
+        let health = self.summarise_health(now, among);
+        among.set_health(now, health);
 
-        let is_ejected = record.has_substitute(now, symptom, survey);
+        let is_ejected = record.has_substitute(now, symptom, health);
         if is_ejected && !record.is_reported {
             self.members.entry(member).or_default().is_reported = true;
             self.ejections.push((member, symptom));
@@ -280,7 +280,7 @@ impl Balancer {
     }
 
     /// Summarises how well the members of `among` that have the method could take further calls.
-    fn survey(&self, now: Instant, among: &Candidates<'_>) -> Survey {
+    fn summarise_health(&self, now: Instant, among: &Candidates<'_>) -> HealthSummary {
         let mut serving = 0;
         let mut times = Vec::with_capacity(among.members.len());
         for id in among.members.iter().filter(|id| !among.lacks(*id)) {
@@ -299,7 +299,7 @@ impl Balancer {
         } else {
             None
         };
-        Survey { has_healthy: !times.is_empty(), reply_time }
+        HealthSummary { has_healthy: !times.is_empty(), reply_time }
     }
 
     /// Returns `selected`, or a less busy member of `among` that is usable and suits a selector
@@ -486,13 +486,13 @@ impl Record {
         self.reply_wait_max().is_some_and(|max| self.reply_wait(now) > max)
     }
 
-    /// Returns whether `survey` has found a member that does better than this one, which has
+    /// Returns whether `health` shows a member that does better than this one, which has
     /// `symptom`. If none does, an ejection would only move the load.
-    fn has_substitute(&self, now: Instant, symptom: Symptom, survey: Survey) -> bool {
+    fn has_substitute(&self, now: Instant, symptom: Symptom, health: HealthSummary) -> bool {
         match symptom {
-            Symptom::Failing => survey.has_healthy,
+            Symptom::Failing => health.has_healthy,
             Symptom::Hanging => {
-                survey.reply_time.is_some_and(|time| time < self.reply_wait(now) / 2)
+                health.reply_time.is_some_and(|time| time < self.reply_wait(now) / 2)
             }
         }
     }

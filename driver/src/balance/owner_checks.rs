@@ -39,7 +39,7 @@ pub(crate) struct Check {
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum OwnerVerdict {
     /// A call by key would stay with the member, even if that lacks the method.
     Takes,
     /// A call by key would stay with the member, which refuses the method for an unmet condition.
@@ -63,7 +63,7 @@ pub(crate) struct OwnerChecks {
 #[derive(Debug, Default)]
 struct Record {
     /// The latest verdict, and the start of its check.
-    latest: Option<(Verdict, Instant)>,
+    latest: Option<(OwnerVerdict, Instant)>,
     stage: Stage,
     /// Whether a subscription has needed the verdict in this round.
     is_needed: bool,
@@ -86,7 +86,7 @@ impl OwnerChecks {
         now: Instant,
         question: Question,
         since: Instant,
-    ) -> Option<Verdict> {
+    ) -> Option<OwnerVerdict> {
         let record = self.records.entry(question).or_default();
         record.is_needed = true;
         if record.stage == Stage::Due {
@@ -105,7 +105,7 @@ impl OwnerChecks {
     }
 
     /// Records the result of `check`. Returns whether it differs from the one before.
-    pub(crate) fn handle_verdict(&mut self, check: Check, verdict: Verdict) -> bool {
+    pub(crate) fn handle_verdict(&mut self, check: Check, verdict: OwnerVerdict) -> bool {
         let Some(record) = self.records.get_mut(&check.question) else { return false };
         // A notice has overtaken the check.
         if record.stage != Stage::Asked(check.number) {
@@ -131,7 +131,7 @@ impl OwnerChecks {
         for record in self.records.values_mut() {
             // A member that adds the service sends a notice, so it is asked less often.
             let awaits_notice = record.latest.is_some_and(|(verdict, asked_at)| {
-                verdict == Verdict::Lacks && now < asked_at + CHECK_INTERVAL
+                verdict == OwnerVerdict::Lacks && now < asked_at + CHECK_INTERVAL
             });
             if record.stage == Stage::Answered && !awaits_notice {
                 record.stage = Stage::Due;
@@ -140,7 +140,7 @@ impl OwnerChecks {
     }
 }
 
-impl Verdict {
+impl OwnerVerdict {
     /// Returns the verdict of a check that has ended with `result`.
     pub(crate) fn of(result: &Result<(), Status>) -> Self {
         let Err(status) = result else { return Self::Takes };

@@ -43,7 +43,7 @@ impl Subscriber for Listener {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let mut line = Line(format!("{} ", event.metadata().level()));
+        let mut line = EventText(format!("{} ", event.metadata().level()));
         event.record(&mut line);
         lock(&self.0).push(line.0);
     }
@@ -53,9 +53,9 @@ impl Subscriber for Listener {
     fn exit(&self, _: &Id) {}
 }
 
-struct Line(String);
+struct EventText(String);
 
-impl Visit for Line {
+impl Visit for EventText {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name() == "message" {
             let _ = write!(self.0, "{value:?}");

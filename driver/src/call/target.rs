@@ -13,7 +13,7 @@ use crate::call::options::{CallClass, CallOptions, Timeout};
 use crate::call::outbound::OutboundRequest;
 use crate::call::sending::{Sending, WhileWaiting};
 use crate::call::source::Source;
-use crate::link::one_way::tally::Tally;
+use crate::link::one_way::delivery_record::DeliveryRecord;
 use crate::link::state::Ended;
 use crate::message::answer::depth_here;
 use crate::shared::SharedRef;
@@ -35,7 +35,7 @@ pub(crate) struct Target {
     /// dial fails.
     pub(super) is_balanced: bool,
     /// The record of the sender that this client belongs to, if it belongs to one.
-    pub(super) tally: Option<Arc<Tally>>,
+    pub(super) record: Option<Arc<DeliveryRecord>>,
 }
 
 impl Target {
@@ -50,7 +50,7 @@ impl Target {
             depth: 0,
             caller,
             is_balanced: false,
-            tally: None,
+            record: None,
         }
     }
 

@@ -20,7 +20,7 @@ use chinwag_core::rpc::{
 };
 use chinwag_core::time::{Instant, Now};
 
-use super::gate::Gates;
+use super::backlog_gate::BacklogGates;
 use super::state::State;
 use super::state::forward::Forward;
 use super::state::guarded::Guarded;
@@ -58,7 +58,7 @@ pub(crate) struct Link {
     /// (docs/protocol.md §5.8.3). Only the link's task writes it.
     is_silent: AtomicBool,
     pub(super) state: Guarded,
-    pub(crate) gates: Gates,
+    pub(crate) gates: BacklogGates,
     /// The wakers of the channel tasks (senders of one-way messages) that use this link or wait for
     /// it to open.
     pub(super) channel_tasks: WaitList,
@@ -102,7 +102,7 @@ impl Link {
             is_usable: AtomicBool::new(true),
             is_silent: AtomicBool::new(false),
             state: Guarded::new(State::new(machine, target, node.received_buffers.clone(), now)),
-            gates: Gates::default(),
+            gates: BacklogGates::default(),
             channel_tasks: WaitList::default(),
             listeners: WaitList::default(),
             replaced_polls: Streak::default(),

@@ -4,7 +4,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `state` | the data under the lock of a link |
-//! | `gate`, `handle` | the link that callers and its task share |
+//! | `backlog_gate`, `handle` | the link that callers and its task share |
 //! | `replaced` | the future that is ready once a link takes no new calls |
 //! | `call`, `one_way` | calls and one-way messages |
 //! | `local`, `streams`, `stream_halves` | calls to this node, and streams |
@@ -12,8 +12,8 @@
 //! | `serve`, `table` | the receiver of a peer's calls, and all links of a node |
 //! | `task` | the task that reads and writes |
 
+pub(crate) mod backlog_gate;
 pub(crate) mod call;
-pub(crate) mod gate;
 pub(crate) mod handle;
 mod leaving;
 pub(crate) mod local;

@@ -11,12 +11,12 @@
 
 #[cfg(feature = "cbor")]
 pub(crate) mod cbor;
+#[cfg(any(feature = "cbor", feature = "json"))]
+mod fragile_parts;
 #[cfg(feature = "json")]
 mod json;
 #[cfg(feature = "prost")]
 mod proto;
-#[cfg(any(feature = "cbor", feature = "json"))]
-mod survey;
 
 use std::error::Error;
 use std::fmt;

@@ -28,7 +28,7 @@ use super::tasks::{Begun, Tasks};
 use crate::base::limits::{LONG_BATCH, UNTIMED_MAX};
 use crate::base::received_buffers::HandlerCharge;
 use crate::base::sync::lock;
-use crate::link::gate::Entrant;
+use crate::link::backlog_gate::Entrant;
 use crate::link::handle::Link;
 use crate::link::serve::{Inbound, Serve};
 use crate::link::stream_halves::End;

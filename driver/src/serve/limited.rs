@@ -12,7 +12,7 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use chinwag_core::__driver::drain::Phase;
-use chinwag_core::__driver::rpc::{Admission, GUEST_SHARE_DIVISOR, HandlerQueue};
+use chinwag_core::__driver::rpc::{GUEST_SHARE_DIVISOR, HandlerQueue, HandlerState};
 use chinwag_core::id::NodeId;
 use chinwag_core::rng::mix;
 use chinwag_core::rpc::{CallId, Code, Priority, Status};
@@ -121,15 +121,15 @@ impl HandlerPermit {
         self.is_finished = true;
     }
 
-    pub(super) fn is(&self, admission: Admission) -> bool {
-        lock(&self.limit.queue).admission(self.call) == Some(admission)
+    pub(super) fn is(&self, state: HandlerState) -> bool {
+        lock(&self.limit.queue).state(self.call) == Some(state)
     }
 
     /// Waits until the handler may run, or the call is refused.
     pub(super) fn decided(&self) -> impl Future<Output = ()> + Unpin {
         poll_fn(|cx| {
             self.limit.waiting.insert(Some(self.call.slot() as u64), cx.waker());
-            if self.is(Admission::Waiting) { Poll::Pending } else { Poll::Ready(()) }
+            if self.is(HandlerState::Waiting) { Poll::Pending } else { Poll::Ready(()) }
         })
     }
 
@@ -194,7 +194,7 @@ impl Limited {
         };
 
         let permit = self.limit.join(shared, caller, method, request.deadline, request.priority);
-        if permit.is(Admission::Waiting) {
+        if permit.is(HandlerState::Waiting) {
             // Waiting calls hold their requests in memory, so their bytes are limited.
             let len_max = node.budget.max() / 4;
             let (total, len_max, why) = if caller.proof.is_confined() {
@@ -215,7 +215,7 @@ impl Limited {
             permit.decided_in_time(node).await;
         }
 
-        if permit.is(Admission::Refused) {
+        if permit.is(HandlerState::Refused) {
             return Err(refusal("and the call has too little time left to wait any longer"));
         }
         Ok(permit)

@@ -17,7 +17,7 @@ use chinwag_core::time::Instant;
 use crate::base::limits::{IDLE_TASKS_INTERVAL, IDLE_TASKS_MAX};
 use crate::base::sync::lock;
 use crate::life::lifecycle::Alive;
-use crate::link::gate::Entrant;
+use crate::link::backlog_gate::Entrant;
 use crate::link::handle::Link;
 use crate::message::answer::{Answer, HandlerFuture};
 use crate::serve::registry::RegisteredMethod;

@@ -46,7 +46,7 @@ use crate::stats::trace::TraceIds;
 /// `await`. Locks nest only in this order: the endpoint; the seal, the table of links, or the table
 /// of shared channels; a shared channel; a link's state; a pipe of its streams, the node's losses,
 /// or the list of retired links. Apart from those, a method's balancer comes before the cached
-/// survey of its members, and before the table of the members that lack it.
+/// health summary of its members, and before the table of the members that lack it.
 pub(crate) struct Shared {
     pub(crate) node: Arc<NodeState>,
     pub(crate) links: Arc<Links>,

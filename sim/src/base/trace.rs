@@ -106,19 +106,19 @@ pub(crate) enum Topic {
 /// a space and a message.
 #[derive(Debug, Default)]
 pub struct Story {
-    lines: VecDeque<Line>,
+    lines: VecDeque<StoryLine>,
     lines_max: usize,
 }
 
 #[derive(Debug)]
-struct Line {
+struct StoryLine {
     topic: Topic,
     text: String,
     /// The number of lines with the same message that were dropped.
     repeats: u64,
 }
 
-impl Line {
+impl StoryLine {
     fn message(&self) -> &str {
         self.text.trim_start().split_once(' ').map_or(&self.text, |(_, message)| message)
     }
@@ -147,14 +147,14 @@ impl Story {
 
     /// Adds a line like [`Story::record`], but it can replace only a line about the same `topic`.
     pub(crate) fn record_about(&mut self, topic: Topic, text: String) {
-        let mut line = Line { topic, text, repeats: 0 };
+        let mut line = StoryLine { topic, text, repeats: 0 };
         if topic == Topic::FailedCall {
             line.repeats = self.remove_earlier_failure(&line);
         }
         self.lines.push_back(line);
 
         let lines_max = if topic == Topic::Cluster { self.lines_max } else { ACTIVITY_LINES_MAX };
-        let is_about_topic = |line: &Line| line.topic == topic;
+        let is_about_topic = |line: &StoryLine| line.topic == topic;
         let count = self.lines.iter().filter(|line| is_about_topic(line)).count();
         if count <= lines_max {
             return;
@@ -168,9 +168,10 @@ impl Story {
 
     /// Removes the line about a failed call that `line` repeats. Returns the number of calls that
     /// it stood for, or 0 if there is none.
-    fn remove_earlier_failure(&mut self, line: &Line) -> u64 {
+    fn remove_earlier_failure(&mut self, line: &StoryLine) -> u64 {
         let failure = line.failure();
-        let is_alike = |earlier: &Line| earlier.topic == line.topic && earlier.failure() == failure;
+        let is_alike =
+            |earlier: &StoryLine| earlier.topic == line.topic && earlier.failure() == failure;
         let position = self.lines.iter().position(is_alike);
         let earlier = position.and_then(|position| self.lines.remove(position));
         earlier.map_or(0, |earlier| earlier.repeats + 1)
@@ -178,7 +179,7 @@ impl Story {
 
     /// Drops the second line of a frequent message, and counts it in the first. It looks only at
     /// the lines that `may_drop` accepts. Returns whether there is such a message.
-    fn drop_repeat(&mut self, may_drop: impl Fn(&Line) -> bool) -> bool {
+    fn drop_repeat(&mut self, may_drop: impl Fn(&StoryLine) -> bool) -> bool {
         let mut positions = BTreeMap::<_, Vec<_>>::new();
         for (position, line) in self.lines.iter().enumerate().filter(|(_, line)| may_drop(line)) {
             positions.entry(line.message()).or_default().push(position);
@@ -195,7 +196,7 @@ impl Story {
     /// Returns the kept lines, oldest first.
     pub fn into_lines(mut self) -> Vec<String> {
         while self.drop_repeat(|_| true) {}
-        let texts = self.lines.into_iter().map(|Line { text, repeats, .. }| match repeats {
+        let texts = self.lines.into_iter().map(|StoryLine { text, repeats, .. }| match repeats {
             0 => text,
             _ => format!("{text} (repeats not shown: {repeats})"),
         });

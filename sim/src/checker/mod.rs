@@ -36,12 +36,12 @@
 //! - **Calls:** selectors, inherited deadlines, the causes of `PeerGone`, and the limit on retries.
 
 pub mod agreement;
+pub mod counters;
 pub mod deaths;
 pub(crate) mod finding;
 mod identities;
 mod oracle;
 pub mod oracles;
-pub mod tally;
 pub mod tamper;
 pub mod views;
 

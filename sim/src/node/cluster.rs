@@ -8,7 +8,7 @@
 //!   Faults        the plan, and how far each fault has come
 //!   Processes     the process and the node of each host
 //!   WrongClocks   the faults of clocks, and the drift that the nodes allow
-//!   Survey        questions about hosts that need both faults and processes
+//!   Inspector     questions about hosts that need both faults and processes
 //!   Judge         the oracles for programs: their starts, shutdowns and crash loops
 //!   Watcher       passes the state and the events of one node to the oracles
 //! ```
@@ -22,6 +22,7 @@ mod effects;
 mod faults;
 mod hosts;
 mod impostors;
+mod inspector;
 mod judge;
 mod lifecycle;
 mod observe;
@@ -31,7 +32,6 @@ mod setup;
 mod stacks;
 mod supervised;
 mod supervision;
-mod survey;
 mod users;
 mod watcher;
 
@@ -42,13 +42,13 @@ use self::auditor::Unaudited;
 pub use self::calm::Recording;
 use self::clocks::WrongClocks;
 use self::faults::{Faults, Source};
+use self::inspector::Inspector;
+pub(crate) use self::inspector::Obstacle;
 use self::judge::Judge;
 use self::processes::Processes;
 pub use self::setup::{Boot, Configure, Setup, Startup};
 pub(crate) use self::setup::{Hook, Program};
 pub(crate) use self::supervised::Terminations;
-pub(crate) use self::survey::Obstacle;
-use self::survey::Survey;
 use super::activity::Activity;
 use super::engine::{Engine, EngineStep};
 use super::events::Step;
@@ -120,13 +120,13 @@ impl Cluster {
         self.processes.node(host)
     }
 
-    pub(crate) const fn survey(&self) -> Survey<'_> {
+    pub(crate) const fn inspector(&self) -> Inspector<'_> {
         let Self { engine, faults, processes, oracles, .. } = self;
-        Survey { engine, faults, processes, oracles }
+        Inspector { engine, faults, processes, oracles }
     }
 
     pub(crate) const fn judge(&self) -> Judge<'_> {
-        Judge(self.survey())
+        Judge(self.inspector())
     }
 
     /// Schedules the start of the process on `host` for true (simulator) time `at`.

@@ -22,7 +22,7 @@ use crate::base::queue::Queue;
 use crate::base::time::SimTime;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::{RecordKind, Trace};
-use crate::checker::tally::Tally;
+use crate::checker::counters::RunCounters;
 use crate::fault::{Cue, Trigger};
 use crate::network::Network;
 
@@ -57,7 +57,7 @@ pub(crate) struct Recorder {
     pub(crate) hash: TraceHash,
     pub(crate) trace: Trace,
     /// The run's statistics. `events` counts task polls and handled queue events.
-    pub(crate) tally: Tally,
+    pub(crate) counters: RunCounters,
     /// The number of datagrams and stream writes sent so far.
     payloads: u64,
     /// The highest reading of any host's wall clock so far, in microseconds.

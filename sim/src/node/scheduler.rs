@@ -68,7 +68,7 @@ impl Scheduler {
             // The task may have ended since it was woken.
             let Some(running) = self.tasks.begin(host, place, env.now) else { continue };
 
-            env.recorder.tally.events += 1;
+            env.recorder.counters.events += 1;
             self.polls_at_once += 1;
             self.polled_last = Some(host);
             return Some(running);

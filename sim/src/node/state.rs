@@ -111,7 +111,7 @@ impl State {
         let env = &mut self.env;
         let Some((at, event)) = env.queue.pop(until) else { return false };
         env.now = at.max(env.now);
-        env.recorder.tally.events += 1;
+        env.recorder.counters.events += 1;
         self.scheduler.polls_at_once = 0;
         self.scheduler.busy_for = Duration::ZERO;
 

@@ -17,7 +17,7 @@ use super::spin::Polls;
 use super::waiting::WaitingTask;
 use crate::base::host::HostId;
 use crate::base::pool::lock;
-use crate::base::system::jobs::Turn;
+use crate::base::system::jobs::ThreadTurn;
 use crate::base::time::SimTime;
 
 /// How many tasks at the front of a queue the scheduler picks from. A larger number would not reach
@@ -97,7 +97,7 @@ impl Wakeups {
     fn check_thread(&self, who: impl FnOnce() -> String) {
         let Some(home) = self.home.get() else { return };
         let is_allowed = self.allows_other_threads.load(Ordering::SeqCst);
-        if *home == thread::current().id() || is_allowed || Turn::is_held() {
+        if *home == thread::current().id() || is_allowed || ThreadTurn::is_held() {
             return;
         }
 

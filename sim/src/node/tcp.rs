@@ -337,7 +337,7 @@ impl TcpSockets {
 
         let (host, peer) = conn.hosts(end);
         let number = env.next_payload_id();
-        env.recorder.tally.stream_bytes += bytes.len() as u64;
+        env.recorder.counters.stream_bytes += bytes.len() as u64;
         env.hash(Hashed::Write, host, digest(&bytes) ^ u64::from(peer));
         env.record(host, || RecordKind::write(peer, number, &bytes, conn.frames.read(end, &bytes)));
 

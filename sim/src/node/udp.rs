@@ -173,8 +173,8 @@ impl UdpSockets {
         if let Some(wiretap) = &mut self.wiretap {
             wiretap.push(Captured { from, to, bytes: bytes.to_vec() });
         }
-        env.recorder.tally.datagrams += 1;
-        env.recorder.tally.datagram_bytes += bytes.len() as u64;
+        env.recorder.counters.datagrams += 1;
+        env.recorder.counters.datagram_bytes += bytes.len() as u64;
         env.hash(Hashed::DatagramIsSent, host, digest(bytes));
 
         if is_blocked {

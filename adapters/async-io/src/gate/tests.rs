@@ -24,7 +24,7 @@ struct World {
 }
 
 impl World {
-    fn poll(&self, gate: &mut Gate, task: &Arc<Task>) -> Poll<io::Result<usize>> {
+    fn poll(&self, gate: &mut ReadinessGate, task: &Arc<Task>) -> Poll<io::Result<usize>> {
         let attempt = || {
             self.tries.set(self.tries.get() + 1);
             match self.bytes.take() {
@@ -58,7 +58,7 @@ fn taken(polled: Poll<io::Result<usize>>) -> Option<usize> {
 #[test]
 fn nothing_is_tried_until_the_reactor_says_so() {
     let world = World::default();
-    let mut gate = Gate::new();
+    let mut gate = ReadinessGate::new();
     let task = Arc::new(Task::default());
     for _ in 0..3 {
         assert_eq!(taken(world.poll(&mut gate, &task)), None);
@@ -72,7 +72,7 @@ fn nothing_is_tried_until_the_reactor_says_so() {
 #[test]
 fn whoever_asked_last_is_woken() {
     let world = World::default();
-    let mut gate = Gate::new();
+    let mut gate = ReadinessGate::new();
     let tasks = [Arc::new(Task::default()), Arc::new(Task::default())];
     for task in &tasks {
         assert_eq!(taken(world.poll(&mut gate, task)), None);
@@ -84,7 +84,7 @@ fn whoever_asked_last_is_woken() {
 #[test]
 fn after_all_was_taken_the_reactor_is_asked_first_and_what_it_noticed_before_is_no_news() {
     let world = World::default();
-    let mut gate = Gate::new();
+    let mut gate = ReadinessGate::new();
     let task = Arc::new(Task::default());
     world.bytes.set(7);
     assert_eq!(taken(world.poll(&mut gate, &task)), Some(7));
@@ -98,7 +98,7 @@ fn after_all_was_taken_the_reactor_is_asked_first_and_what_it_noticed_before_is_
 
 #[test]
 fn what_comes_while_the_reactor_is_asked_is_not_missed() {
-    let mut gate = Gate::new();
+    let mut gate = ReadinessGate::new();
     let task = Arc::new(Task::default());
     let tries = Cell::new(0);
     let attempt = || {

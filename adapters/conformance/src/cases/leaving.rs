@@ -15,20 +15,20 @@ use crate::flows::{Flows, Repeat};
 use crate::probe::{Echo, Hang, PATIENCE, Probe, builder, cluster_with, echo, patient, sees};
 use crate::tools::{Tally, poll_and_drop, spawn};
 
-/// Answered once the gate is open, after a call of its own to another member.
+/// Answered once `open` is incremented, after a call of its own to another member.
 #[message(name = "wait", reply = String)]
 struct Wait {
     then_asks: u64,
 }
 
 #[derive(Clone, Default)]
-struct Gate {
+struct WaitThenAsk {
     begun: Arc<Tally>,
     open: Arc<Tally>,
 }
 
 #[service(name = "gate")]
-impl Gate {
+impl WaitThenAsk {
     async fn wait(&self, cx: &Context, wait: View<Wait>) -> Result<String, Status> {
         self.begun.add();
         self.open.reaches(1).await;
@@ -52,22 +52,22 @@ pub async fn a_leave_drains_on_streams_alone(host: &dyn Host) {
 async fn drains(host: &dyn Host, config: Config) {
     let nodes = cluster_with(host, 3, config).await;
     let runtime = host.runtime();
-    let gate = Gate::default();
+    let service = WaitThenAsk::default();
     let flows = Flows::default();
     for (node, _) in &nodes {
-        node.add_service(gate.clone()).expect("added");
+        node.add_service(service.clone()).expect("added");
         node.add_service(flows.clone()).expect("added");
     }
     let stayer = &nodes[0].0;
     let leaver = &nodes[1].0;
     let waits = [(stayer, 2), (leaver, 1)].map(|(from, to)| {
-        let client = from.client::<Gate>(to).timeout(PATIENCE);
+        let client = from.client::<WaitThenAsk>(to).timeout(PATIENCE);
         spawn(&*runtime, async move {
             client.call(&Wait { then_asks: 3 }).await.map(|reply| reply.as_str().to_owned())
         })
     });
     let mut streams = [open(stayer, 2).await, open(leaver, 1).await];
-    gate.begun.reaches(2).await;
+    service.begun.reaches(2).await;
 
     // The first poll starts the leave.
     assert!(poll_and_drop(leaver.leave()).is_pending(), "calls are in flight");
@@ -97,7 +97,7 @@ async fn drains(host: &dyn Host, config: Config) {
     }
     assert!(!has_left.load(Ordering::SeqCst), "calls are in flight");
 
-    gate.open.add();
+    service.open.add();
     for wait in waits {
         assert_eq!(wait.await.as_deref(), Ok("through 3"));
     }

@@ -100,7 +100,7 @@ impl Service for Nameless {
 
 /// A service that replies once `open` is incremented.
 #[derive(Clone, Default)]
-struct Gate {
+struct WaitThenReply {
     begun: Arc<Tally>,
     open: Arc<Tally>,
 }
@@ -109,7 +109,7 @@ struct Gate {
 struct Pass;
 
 #[service(name = "gate")]
-impl Gate {
+impl WaitThenReply {
     async fn pass(&self, _: View<Pass>) -> u64 {
         self.begun.add();
         self.open.reaches(1).await;
@@ -121,9 +121,9 @@ impl Gate {
 pub async fn a_removed_service_answers_calls_in_flight_and_refuses_new_ones(host: &dyn Host) {
     let nodes = cluster(host, 2).await;
     let two = &nodes[1].0;
-    let gate = Gate::default();
-    two.add_service(gate.clone()).expect("added");
-    let client = |from: usize| nodes[from].0.client::<Gate>(2).timeout(PATIENCE);
+    let service = WaitThenReply::default();
+    two.add_service(service.clone()).expect("added");
+    let client = |from: usize| nodes[from].0.client::<WaitThenReply>(2).timeout(PATIENCE);
     let other = client(0);
     let own = client(1);
     let is_refused = async || {
@@ -133,17 +133,17 @@ pub async fn a_removed_service_answers_calls_in_flight_and_refuses_new_ones(host
         }
     };
     let meanwhile = async {
-        gate.begun.reaches(2).await;
-        assert!(two.remove_service::<Gate>());
+        service.begun.reaches(2).await;
+        assert!(two.remove_service::<WaitThenReply>());
         is_refused().await;
-        gate.open.add();
+        service.open.add();
     };
     let ((first, second), ()) = zip(zip(other.call(&Pass), own.call(&Pass)), meanwhile).await;
     for answer in [first, second] {
         assert_eq!(answer.expect("it was in flight").to_native(), 7);
     }
     is_refused().await;
-    assert_eq!(gate.begun.count(), 2, "no other call reached the handler");
+    assert_eq!(service.begun.count(), 2, "no other call reached the handler");
 }
 
 /// Calls in flight go on when their service is removed.

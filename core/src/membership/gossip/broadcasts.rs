@@ -9,7 +9,7 @@ use crate::membership::gossip::rumors::Broadcast;
 use crate::membership::{
     BROADCAST_LEN_MAX, BROADCAST_WINDOW, BROADCASTS_MAX, MESSAGE_LEN_MAX, RELAYED_BROADCASTS_MAX,
 };
-use crate::seal::window;
+use crate::seal::replay_window::{ReplayWindow, WINDOW};
 use crate::wire::datagram::{MESSAGE_HEADER_LEN_MAX, RUN_LEN, Run};
 
 /// The reason why a broadcast was rejected. Nothing was sent.
@@ -48,23 +48,23 @@ pub enum SendError {
     HasLeft,
 }
 
-const _: () = assert!(BROADCAST_WINDOW as u64 == window::WINDOW, "one type remembers both");
+const _: () = assert!(BROADCAST_WINDOW as u64 == WINDOW, "one type remembers both");
 const _: () = assert!(
     BROADCAST_WINDOW as usize >= 4 * BROADCASTS_MAX,
     "a receiver tells apart more numbers than an origin can have on the way at once"
 );
 
-/// A duplicate filter: the broadcast numbers already received from one sending process, namely the
-/// highest and those within [`BROADCAST_WINDOW`] of it.
+/// The broadcast numbers already received from one sending process, namely the highest and those
+/// within [`BROADCAST_WINDOW`] of it.
 #[derive(Debug)]
-pub(crate) struct Window {
+pub(crate) struct DuplicateFilter {
     epoch: Epoch,
-    numbers: window::Window,
+    numbers: ReplayWindow,
 }
 
 /// The result of checking a received broadcast for being a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Novelty {
     /// The broadcast has not been received before.
     New,
     /// The broadcast is a duplicate.
@@ -73,21 +73,21 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
-impl Window {
+impl DuplicateFilter {
     fn new(epoch: Epoch) -> Self {
-        Self { epoch, numbers: window::Window::new() }
+        Self { epoch, numbers: ReplayWindow::new() }
     }
 
     /// Returns whether `number` is new, a duplicate or too old, and marks a new one as received.
     /// Numbers begin at 1.
-    fn admit(&mut self, number: u32) -> Verdict {
+    fn admit(&mut self, number: u32) -> Novelty {
         if self.numbers.is_new(number.into()) {
             self.numbers.take(number.into());
-            Verdict::New
+            Novelty::New
         } else if self.numbers.covers(number.into()) {
-            Verdict::Seen
+            Novelty::Seen
         } else {
-            Verdict::Unknown
+            Novelty::Unknown
         }
     }
 }
@@ -98,7 +98,7 @@ impl Window {
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
     pub(crate) sent: u32,
-    pub(crate) windows: BTreeMap<NodeId, Window>,
+    pub(crate) filters: BTreeMap<NodeId, DuplicateFilter>,
     /// The broadcasts not yet sent to the next member in hash order, oldest first. Each node
     /// forwards to its successor, so that random gossip misses no member.
     for_successor: VecDeque<Broadcast>,
@@ -131,22 +131,22 @@ impl Broadcasts {
 
     /// Returns the number of members whose broadcast numbers are tracked to detect duplicates.
     pub(crate) fn origins_len(&self) -> usize {
-        self.windows.len()
+        self.filters.len()
     }
 
     pub(crate) fn forget(&mut self, origin: NodeId) {
-        self.windows.remove(&origin);
+        self.filters.remove(&origin);
     }
 
     /// Returns whether broadcast `number` of `origin` is new, a duplicate or too old, and marks a
     /// new one as received. A restart of the origin resets its duplicate filter.
-    pub(crate) fn admit(&mut self, origin: Run, number: u32) -> Verdict {
-        let fresh = || Window::new(origin.epoch);
-        let window = self.windows.entry(origin.id).or_insert_with(fresh);
-        if window.epoch != origin.epoch {
-            *window = fresh();
+    pub(crate) fn admit(&mut self, origin: Run, number: u32) -> Novelty {
+        let fresh = || DuplicateFilter::new(origin.epoch);
+        let filter = self.filters.entry(origin.id).or_insert_with(fresh);
+        if filter.epoch != origin.epoch {
+            *filter = fresh();
         }
-        window.admit(number)
+        filter.admit(number)
     }
 }
 
@@ -157,39 +157,39 @@ mod tests {
     /// §4.10: each number within the window is admitted once, in any order.
     #[test]
     fn a_window_admits_each_number_once_and_no_number_it_cannot_tell() {
-        let mut window = Window::new(Epoch::new(1));
-        let mut admit = |number| window.admit(number);
-        assert_eq!(admit(3), Verdict::New);
-        assert_eq!(admit(3), Verdict::Seen);
-        assert_eq!(admit(1), Verdict::New);
-        assert_eq!(admit(1_100), Verdict::New);
-        assert_eq!(admit(76), Verdict::Unknown);
-        assert_eq!(admit(77), Verdict::New);
-        assert_eq!(admit(77), Verdict::Seen);
-        assert_eq!(admit(1_027), Verdict::New, "the place of number 3 is free again");
-        assert_eq!(admit(u32::MAX), Verdict::New);
-        assert_eq!(admit(u32::MAX), Verdict::Seen);
-        assert_eq!(admit(1_100), Verdict::Unknown);
+        let mut filter = DuplicateFilter::new(Epoch::new(1));
+        let mut admit = |number| filter.admit(number);
+        assert_eq!(admit(3), Novelty::New);
+        assert_eq!(admit(3), Novelty::Seen);
+        assert_eq!(admit(1), Novelty::New);
+        assert_eq!(admit(1_100), Novelty::New);
+        assert_eq!(admit(76), Novelty::Unknown);
+        assert_eq!(admit(77), Novelty::New);
+        assert_eq!(admit(77), Novelty::Seen);
+        assert_eq!(admit(1_027), Novelty::New, "the place of number 3 is free again");
+        assert_eq!(admit(u32::MAX), Novelty::New);
+        assert_eq!(admit(u32::MAX), Novelty::Seen);
+        assert_eq!(admit(1_100), Novelty::Unknown);
     }
 
-    /// §4.10: the window agrees with a set of all numbers that were ever admitted.
+    /// §4.10: the filter agrees with a set of all numbers that were ever admitted.
     #[test]
     fn a_window_is_a_set_of_the_last_numbers() {
         let mut rng = crate::rng::Rng::new(11);
-        let mut window = Window::new(Epoch::new(1));
+        let mut filter = DuplicateFilter::new(Epoch::new(1));
         let mut all = alloc::collections::BTreeSet::new();
         let mut newest = 0u32;
         for _ in 0..20_000 {
             let number = (newest + 40).saturating_sub(u32::try_from(rng.below_u64(1_200)).unwrap());
             let expected = if number == 0 || newest.saturating_sub(number) >= BROADCAST_WINDOW {
-                Verdict::Unknown
+                Novelty::Unknown
             } else if all.insert(number) {
-                Verdict::New
+                Novelty::New
             } else {
-                Verdict::Seen
+                Novelty::Seen
             };
             if number > 0 {
-                assert_eq!(window.admit(number), expected, "{number} of {newest}");
+                assert_eq!(filter.admit(number), expected, "{number} of {newest}");
                 newest = newest.max(number);
             }
         }

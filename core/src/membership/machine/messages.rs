@@ -12,7 +12,7 @@ use crate::clock::Timestamp;
 use crate::id::Incarnation;
 use crate::membership::claims::holder::{Answers, Decision, decide};
 use crate::membership::claims::{ClaimOutcome, Effect};
-use crate::membership::gossip::broadcasts::Verdict;
+use crate::membership::gossip::broadcasts::Novelty;
 use crate::membership::gossip::rumors::Broadcast;
 use crate::membership::probe::relay;
 use crate::membership::shared::context::context;
@@ -573,9 +573,9 @@ impl Membership {
         }
 
         match self.broadcasts.admit(origin, number) {
-            Verdict::Seen => self.out.stats.broadcasts_seen += 1,
-            Verdict::Unknown => self.out.stats.broadcasts_stale += 1,
-            Verdict::New => {
+            Novelty::Seen => self.out.stats.broadcasts_seen += 1,
+            Novelty::Unknown => self.out.stats.broadcasts_stale += 1,
+            Novelty::New => {
                 let payload = Bytes::copy_from_slice(payload);
                 // §4.10: a full queue only stops the relaying. The user still gets the broadcast.
                 let [_, relayed] = self.claims.broadcasts();

@@ -13,7 +13,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::message::{Load, Message, StoredName};
-use super::window::Window;
+use super::send_window::SendWindow;
 
 /// The queue capacity, in entries, above which an idle channel frees its queue.
 const RESTING_CAPACITY: usize = 16;
@@ -130,7 +130,7 @@ impl<N: StoredName> Kept<N> {
 
     /// Returns the next item to send, with its sequence number and whether it was sent before.
     /// Returns `None` if there is none, or the window is full.
-    pub(super) fn next(&mut self, window: &Window) -> Option<(u64, bool, &mut Item<N>)> {
+    pub(super) fn next(&mut self, window: &SendWindow) -> Option<(u64, bool, &mut Item<N>)> {
         let item = self.items.get_mut(self.cursor)?;
         // With nothing in flight, a message of any size may be sent.
         let has_room = self.in_flight.has_room_for(item.load, window) || self.cursor == 0;

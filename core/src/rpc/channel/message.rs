@@ -6,7 +6,7 @@ use core::ops::{Add, AddAssign, Sub, SubAssign};
 
 use bytes::Bytes;
 
-use super::window::Window;
+use super::send_window::SendWindow;
 use crate::rpc::flow::receipts::part_of_window;
 use crate::rpc::types::body::Body;
 use crate::rpc::types::config::{COPY_LEN_MAX, Config};
@@ -96,7 +96,7 @@ pub(super) struct Load {
 impl Load {
     /// Returns whether a message of size `next` fits both flow-control windows, beside the `self`
     /// bytes already in use.
-    pub(super) fn has_room_for(self, next: Self, window: &Window) -> bool {
+    pub(super) fn has_room_for(self, next: Self, window: &SendWindow) -> bool {
         let fits_large = self.large == 0 || self.large + next.large <= LARGE_WINDOW;
         self.window + next.window <= window.len() && (next.large == 0 || fits_large)
     }

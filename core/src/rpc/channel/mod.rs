@@ -17,15 +17,15 @@ mod intake;
 mod kept;
 mod message;
 mod records;
+mod send_window;
 mod sender;
 mod sender_queue;
-mod window;
 
 pub use intake::{Arrival, Intake};
 pub use message::{Message, StoredName};
 pub use records::Records;
 pub use sender::{Carrier, Channel, DIAL_PAUSE, Lost};
-pub use sender_queue::{Group, Standing, Ticket};
+pub use sender_queue::{Group, QueuePlace, Standing};
 
 pub use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Token};
 

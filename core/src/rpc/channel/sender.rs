@@ -9,8 +9,8 @@ use core::time::Duration;
 
 use super::kept::{Entry, Kept};
 use super::message::{Load, Message, StoredName};
-use super::sender_queue::{Group, SenderQueue, Standing, Ticket};
-use super::window::Window;
+use super::send_window::SendWindow;
+use super::sender_queue::{Group, QueuePlace, SenderQueue, Standing};
 use crate::id::NodeId;
 use crate::rpc::connection::Connection;
 use crate::rpc::types::config::Config;
@@ -105,7 +105,7 @@ pub struct Channel<N = MethodName<'static>> {
     queue_len_max: u64,
     waiting_len_max: u64,
     kept: Kept<N>,
-    window: Window,
+    window: SendWindow,
     senders: SenderQueue,
     /// The id of the record in which the receiver tracks this sender's message numbers, from the
     /// last attached connection. `heard` is the latest acknowledgement from that record.
@@ -139,7 +139,7 @@ impl<N: StoredName> Channel<N> {
             queue_len_max: config.request_budget.into(),
             waiting_len_max: config.waiting_len_max as u64,
             kept: Kept::starting_at(first_number),
-            window: Window::default(),
+            window: SendWindow::default(),
             senders: SenderQueue::default(),
             record: None,
             heard: Receipt::default(),
@@ -168,8 +168,8 @@ impl<N: StoredName> Channel<N> {
     }
 
     /// Adds the sender of `message` to the queue of senders that wait for capacity, and returns its
-    /// ticket. Returns `None` if the waiting bytes would exceed `waiting_len_max`.
-    pub fn join(&mut self, now: Instant, group: Group, message: &Message<N>) -> Option<Ticket> {
+    /// place. Returns `None` if the waiting bytes would exceed `waiting_len_max`.
+    pub fn join(&mut self, now: Instant, group: Group, message: &Message<N>) -> Option<QueuePlace> {
         let load = message.load();
         self.may_wait(load).then(|| {
             self.wake(now);
@@ -179,25 +179,25 @@ impl<N: StoredName> Channel<N> {
 
     /// Returns the state of a waiting sender: whether capacity is reserved, and whether it may use
     /// it.
-    pub fn standing(&self, ticket: Ticket) -> Standing {
-        self.senders.standing(ticket)
+    pub fn standing(&self, place: QueuePlace) -> Standing {
+        self.senders.standing(place)
     }
 
     /// Returns whether an earlier sender of the same group is still waiting.
-    pub fn is_behind(&self, ticket: Ticket) -> bool {
-        self.senders.is_behind(ticket)
+    pub fn is_behind(&self, place: QueuePlace) -> bool {
+        self.senders.is_behind(place)
     }
 
-    /// Asks for the ticket to be returned by [`take_promoted`](Self::take_promoted) when it is no
+    /// Asks for the place to be returned by [`take_promoted`](Self::take_promoted) when it is no
     /// longer [behind](Self::is_behind), when a connection is usable again, or when it becomes
     /// void.
-    pub fn park(&mut self, ticket: Ticket) {
-        self.senders.park(ticket);
+    pub fn park(&mut self, place: QueuePlace) {
+        self.senders.park(place);
     }
 
     /// Removes a sender from the queue of waiting senders, and frees the capacity reserved for it.
-    pub fn leave(&mut self, ticket: Ticket) {
-        self.senders.leave(ticket);
+    pub fn leave(&mut self, place: QueuePlace) {
+        self.senders.leave(place);
     }
 
     /// Stores `message` for sending. Call it after `has_room` returned `true`, or after capacity
@@ -269,7 +269,7 @@ impl<N: StoredName> Channel<N> {
         }
         self.kept.rewind();
         self.resend_at = None;
-        self.window = Window::default();
+        self.window = SendWindow::default();
         connection.channels.watch(self.mailbox);
         self.hear(now, connection);
     }
@@ -393,13 +393,13 @@ impl<N: StoredName> Channel<N> {
         }
     }
 
-    /// Invalidates the tickets of all waiting senders. Call it when no further connection is
+    /// Invalidates the places of all waiting senders. Call it when no further connection is
     /// expected.
     pub fn dismiss_line(&mut self) {
         self.senders.dismiss();
     }
 
-    /// Reports all stored messages as lost, and invalidates the tickets of all waiting senders.
+    /// Reports all stored messages as lost, and invalidates the places of all waiting senders.
     /// Call it when the sender's or the receiver's run has ended.
     pub fn give_up(&mut self, why: Loss) {
         self.lose(self.kept.len(), why);
@@ -474,9 +474,9 @@ impl<N: StoredName> Channel<N> {
         core::mem::take(&mut self.kept.finished)
     }
 
-    /// Takes the [parked](Self::park) tickets whose senders must be woken to check their standing
+    /// Takes the [parked](Self::park) places whose senders must be woken to check their standing
     /// again.
-    pub fn take_promoted(&mut self) -> Vec<Ticket> {
+    pub fn take_promoted(&mut self) -> Vec<QueuePlace> {
         core::mem::take(&mut self.senders.promoted)
     }
 
@@ -492,8 +492,8 @@ impl<N: StoredName> Channel<N> {
         self.kept.end()
     }
 
-    /// Returns the number of the first ticket that may still wait for capacity. All earlier tickets
-    /// have had capacity reserved, or are void. See [`Ticket::number`].
+    /// Returns the number of the first place that may still wait for capacity. All earlier places
+    /// have had capacity reserved, or are void. See [`QueuePlace::number`].
     pub const fn called(&self) -> u64 {
         self.senders.called()
     }
@@ -559,7 +559,7 @@ impl<N: StoredName> Channel<N> {
         self.kept.first() < self.stalled_end || now < self.stalled_until
     }
 
-    /// Returns whether [`take_promoted`](Self::take_promoted) would return any ticket.
+    /// Returns whether [`take_promoted`](Self::take_promoted) would return any place.
     pub fn has_promoted(&self) -> bool {
         !self.senders.promoted.is_empty()
     }

@@ -29,9 +29,9 @@ pub struct Group(pub u64);
 
 /// A sender's place in the queue of senders that wait for capacity in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ticket(u64);
+pub struct QueuePlace(u64);
 
-impl Ticket {
+impl QueuePlace {
     /// Returns the value that [`Channel::called`](super::Channel::called) must reach before the
     /// sender has to check its [`Standing`]. The value is unique within the channel.
     pub const fn number(self) -> u64 {
@@ -39,7 +39,7 @@ impl Ticket {
     }
 }
 
-/// The state of a [`Ticket`].
+/// The state of a [`QueuePlace`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// There is no capacity for the sender yet.
@@ -50,7 +50,7 @@ pub enum Standing {
     /// Capacity is reserved for the sender, but an earlier sender of its group has not submitted
     /// its message yet.
     Behind,
-    /// The ticket is no longer valid: it was not used in time, or all waiting senders were
+    /// The place is no longer valid: it was not used in time, or all waiting senders were
     /// dismissed.
     Void,
 }
@@ -63,32 +63,32 @@ struct Waiter {
     mark: Load,
     called_at: Instant,
     group: Group,
-    /// The ticket numbers of this sender's neighbours among the waiters of its group.
+    /// The place numbers of this sender's neighbours among the waiters of its group.
     earlier: Option<u64>,
     later: Option<u64>,
     /// Whether the sender has asked to be woken, through `promoted`, when it may proceed.
     is_parked: bool,
 }
 
-/// The waiting senders. Ticket numbers are consecutive, so the queue is walked by counting, and
+/// The waiting senders. Place numbers are consecutive, so the queue is walked by counting, and
 /// the numbers of senders that have left are skipped.
 #[derive(Debug, Default)]
 pub(super) struct SenderQueue {
-    /// The waiters, by ticket number.
+    /// The waiters, by place number.
     waiters: HashMap<u64, Waiter, Hasher>,
-    /// The ticket number of the last waiter of each group that has any, by the group's id.
+    /// The place number of the last waiter of each group that has any, by the group's id.
     last_of_group: HashMap<u64, u64, Hasher>,
-    /// Tickets of waiting senders that the driver must wake, so that they check again whether they
+    /// Places of waiting senders that the driver must wake, so that they check again whether they
     /// may send.
-    pub(super) promoted: Vec<Ticket>,
+    pub(super) promoted: Vec<QueuePlace>,
     /// Whether no connection takes new messages, so that senders cannot use their reserved
     /// capacity.
     is_suspended: bool,
-    /// The ticket number of the oldest waiter, or `next` if there is none.
+    /// The place number of the oldest waiter, or `next` if there is none.
     oldest: u64,
-    /// The ticket number for the next sender that joins.
+    /// The place number for the next sender that joins.
     next: u64,
-    /// The ticket number below which senders have been *called*: capacity was reserved for them.
+    /// The place number below which senders have been *called*: capacity was reserved for them.
     called: u64,
     /// The capacity reserved for called senders that have not submitted their message yet.
     held: Load,
@@ -128,13 +128,13 @@ impl SenderQueue {
     }
 
     /// Returns whether an earlier sender of the same group (senders whose messages keep their
-    /// order) is still in the queue. Returns `false` if `ticket` is not in it.
-    pub(super) fn is_behind(&self, ticket: Ticket) -> bool {
-        self.waiters.get(&ticket.0).is_some_and(|waiter| waiter.earlier.is_some())
+    /// order) is still in the queue. Returns `false` if `place` is not in it.
+    pub(super) fn is_behind(&self, place: QueuePlace) -> bool {
+        self.waiters.get(&place.0).is_some_and(|waiter| waiter.earlier.is_some())
     }
 
-    pub(super) fn park(&mut self, ticket: Ticket) {
-        if let Some(waiter) = self.waiters.get_mut(&ticket.0) {
+    pub(super) fn park(&mut self, place: QueuePlace) {
+        if let Some(waiter) = self.waiters.get_mut(&place.0) {
             waiter.is_parked = true;
         }
     }
@@ -146,41 +146,41 @@ impl SenderQueue {
     pub(super) fn set_suspended(&mut self, now: Instant, is_suspended: bool) {
         let was_suspended = replace(&mut self.is_suspended, is_suspended);
         if was_suspended && !is_suspended {
-            for ticket in self.oldest..self.called {
-                let Some(waiter) = self.waiters.get_mut(&ticket) else { continue };
+            for place in self.oldest..self.called {
+                let Some(waiter) = self.waiters.get_mut(&place) else { continue };
                 waiter.called_at = now;
-                self.promoted.extend(take(&mut waiter.is_parked).then_some(Ticket(ticket)));
+                self.promoted.extend(take(&mut waiter.is_parked).then_some(QueuePlace(place)));
             }
         }
     }
 
-    pub(super) fn join(&mut self, group: Group, load: Load, mark: Load) -> Ticket {
-        let ticket = self.next;
-        let earlier = self.last_of_group.insert(group.0, ticket);
+    pub(super) fn join(&mut self, group: Group, load: Load, mark: Load) -> QueuePlace {
+        let place = self.next;
+        let earlier = self.last_of_group.insert(group.0, place);
         if let Some(earlier) = earlier {
-            self.neighbour(earlier).later = Some(ticket);
+            self.neighbour(earlier).later = Some(place);
         }
         let called_at = Instant::FAR_FUTURE;
         let waiter =
             Waiter { load, mark, called_at, group, earlier, later: None, is_parked: false };
-        self.waiters.insert(ticket, waiter);
+        self.waiters.insert(place, waiter);
         self.len += load.held_len();
         self.uncalled += 1;
         self.next += 1;
-        Ticket(ticket)
+        QueuePlace(place)
     }
 
-    pub(super) fn leave(&mut self, ticket: Ticket) {
-        let Some(waiter) = self.waiters.remove(&ticket.0) else { return };
+    pub(super) fn leave(&mut self, place: QueuePlace) {
+        let Some(waiter) = self.waiters.remove(&place.0) else { return };
         self.len -= waiter.load.held_len();
-        if ticket.0 < self.called {
+        if place.0 < self.called {
             self.held -= waiter.load;
         } else {
             self.uncalled -= 1;
         }
 
-        // A parked sender that is removed must be woken, to learn that its ticket is void.
-        self.promoted.extend(waiter.is_parked.then_some(ticket));
+        // A parked sender that is removed must be woken, to learn that its place is void.
+        self.promoted.extend(waiter.is_parked.then_some(place));
         self.unlink(&waiter);
 
         while self.oldest < self.next && !self.waiters.contains_key(&self.oldest) {
@@ -205,20 +205,20 @@ impl SenderQueue {
                 let waiter = self.neighbour(later);
                 waiter.earlier = earlier;
                 if earlier.is_none() && take(&mut waiter.is_parked) {
-                    self.promoted.push(Ticket(later));
+                    self.promoted.push(QueuePlace(later));
                 }
             }
         }
     }
 
-    fn neighbour(&mut self, ticket: u64) -> &mut Waiter {
-        self.waiters.get_mut(&ticket).expect("a group's list links only waiters")
+    fn neighbour(&mut self, place: u64) -> &mut Waiter {
+        self.waiters.get_mut(&place).expect("a group's list links only waiters")
     }
 
-    pub(super) fn standing(&self, ticket: Ticket) -> Standing {
-        match self.waiters.get(&ticket.0) {
+    pub(super) fn standing(&self, place: QueuePlace) -> Standing {
+        match self.waiters.get(&place.0) {
             None => Standing::Void,
-            Some(_) if ticket.0 >= self.called => Standing::Waiting,
+            Some(_) if place.0 >= self.called => Standing::Waiting,
             Some(Waiter { earlier: Some(_), .. }) => Standing::Behind,
             Some(_) => Standing::First,
         }
@@ -252,18 +252,18 @@ impl SenderQueue {
     pub(super) fn lapse(&mut self, now: Instant) -> bool {
         let count = self.waiters.len();
         while self.lapses_at().is_some_and(|at| at <= now) {
-            self.leave(Ticket(self.oldest));
+            self.leave(QueuePlace(self.oldest));
         }
         self.waiters.len() < count
     }
 
-    /// Removes all waiting senders, which invalidates their tickets. Lists those that asked to be
+    /// Removes all waiting senders, which invalidates their places. Lists those that asked to be
     /// woken in `promoted`.
     pub(super) fn dismiss(&mut self) {
         let mut promoted = take(&mut self.promoted);
         let is_parked =
-            |ticket: &u64| self.waiters.get(ticket).is_some_and(|waiter| waiter.is_parked);
-        promoted.extend((self.oldest..self.next).filter(is_parked).map(Ticket));
+            |place: &u64| self.waiters.get(place).is_some_and(|waiter| waiter.is_parked);
+        promoted.extend((self.oldest..self.next).filter(is_parked).map(QueuePlace));
         let next = self.next;
         *self = Self { oldest: next, next, called: next, promoted, ..Self::default() };
     }
@@ -274,12 +274,12 @@ mod tests {
     use super::*;
     use crate::rng::Rng;
 
-    /// The model is a list of (ticket, group, is called) in the order of arrival.
+    /// The model is a list of (place, group, is called) in the order of arrival.
     #[test]
     fn s5_6_1_senders_that_leave_in_any_order_keep_the_others_in_line() {
         let mut queue = SenderQueue::default();
         let mut rng = Rng::new(1);
-        let mut model: Vec<(Ticket, Group, bool)> = Vec::new();
+        let mut model: Vec<(QueuePlace, Group, bool)> = Vec::new();
         let none = Load::default();
         for _ in 0..3000 {
             match rng.below(5) {
@@ -289,9 +289,9 @@ mod tests {
                 }
                 2 | 3 if !model.is_empty() => {
                     let at = usize::try_from(rng.below_u64(model.len() as u64)).expect("an index");
-                    let (ticket, ..) = model.remove(at);
-                    queue.leave(ticket);
-                    assert_eq!(queue.standing(ticket), Standing::Void);
+                    let (place, ..) = model.remove(at);
+                    queue.leave(place);
+                    assert_eq!(queue.standing(place), Standing::Void);
                 }
                 _ => {
                     let mut has_room = true;
@@ -299,13 +299,13 @@ mod tests {
                     model.iter_mut().filter(|it| !it.2).take(1).for_each(|it| it.2 = true);
                 }
             }
-            for (at, &(ticket, group, is_called)) in model.iter().enumerate() {
+            for (at, &(place, group, is_called)) in model.iter().enumerate() {
                 let expected = match (is_called, model[..at].iter().any(|it| it.1 == group)) {
                     (false, _) => Standing::Waiting,
                     (true, true) => Standing::Behind,
                     (true, false) => Standing::First,
                 };
-                assert_eq!(queue.standing(ticket), expected);
+                assert_eq!(queue.standing(place), expected);
             }
             let may_pass = model.iter().all(|&(_, group, is_called)| is_called && group.0 != 0);
             assert_eq!(queue.held_if_passable(Group(0)).is_some(), may_pass);

@@ -35,10 +35,10 @@ impl Local {
         Self { channel, intake: Intake::default() }
     }
 
-    fn join(&mut self, len: usize) -> Ticket {
-        let ticket = self.channel.join(at(0).mono, GROUP, &message(len)).expect("nothing is shed");
+    fn join(&mut self, len: usize) -> QueuePlace {
+        let place = self.channel.join(at(0).mono, GROUP, &message(len)).expect("nothing is shed");
         self.channel.pump(at(0), &mut Carrier::Local);
-        ticket
+        place
     }
 
     fn settle_one(&mut self, refusal: Option<Code>) {
@@ -83,8 +83,8 @@ fn s5_6_1_the_windows_hold_a_megabyte_of_small_messages_and_eight_of_large_ones(
 #[test]
 fn s5_6_1_senders_are_called_in_order_and_room_is_held_for_a_second() {
     let mut local = Local::new();
-    let tickets = [4 * MIB, 4 * MIB, 4 * MIB, 0].map(|len| local.join(len));
-    let standings = |channel: &Channel| tickets.map(|ticket| channel.standing(ticket));
+    let places = [4 * MIB, 4 * MIB, 4 * MIB, 0].map(|len| local.join(len));
+    let standings = |channel: &Channel| places.map(|place| channel.standing(place));
     use Standing::{Behind, First, Void, Waiting};
     assert_eq!(standings(&local.channel), [First, Behind, Waiting, Waiting]);
     assert!(!local.channel.has_room(GROUP, &message(0), &mut Carrier::Local), "nobody overtakes");
@@ -92,7 +92,7 @@ fn s5_6_1_senders_are_called_in_order_and_room_is_held_for_a_second() {
     local.channel.handle_timeout(at(1_000).mono);
     local.channel.pump(at(1_000), &mut Carrier::Local);
     assert_eq!(standings(&local.channel), [Void, Void, First, Behind]);
-    tickets.into_iter().for_each(|ticket| local.channel.leave(ticket));
+    places.into_iter().for_each(|place| local.channel.leave(place));
     assert!(local.channel.is_idle() && local.channel.end() == 7, "nothing was accepted");
 }
 
@@ -102,7 +102,7 @@ fn s5_6_1_a_called_sender_is_passed_only_by_those_of_other_groups() {
     let [first, second] = [0, 0].map(|len| local.join(len));
     let passes = |group| local.channel.has_room(group, &message(0), &mut Carrier::Local);
     assert_eq!([GROUP, Group(2)].map(passes), [false, true]);
-    assert_eq!([first, second].map(|ticket| local.channel.is_behind(ticket)), [false, true]);
+    assert_eq!([first, second].map(|place| local.channel.is_behind(place)), [false, true]);
     local.channel.park(second);
     local.channel.leave(first);
     assert_eq!(local.channel.take_promoted(), [second]);
@@ -120,11 +120,11 @@ fn s5_6_1_a_called_sender_is_passed_only_by_those_of_other_groups() {
 fn s5_6_1_messages_that_are_queued_later_do_not_keep_a_waiting_sender_out() {
     let mut local = Local::new();
     local.channel.queue(at(0).mono, message(8 * MIB));
-    let ticket = local.join(MIB);
+    let place = local.join(MIB);
     local.channel.queue(at(0).mono, message(8 * MIB));
-    assert_eq!(local.channel.standing(ticket), Standing::Waiting);
+    assert_eq!(local.channel.standing(place), Standing::Waiting);
     local.settle_one(None);
-    assert_eq!(local.channel.standing(ticket), Standing::First);
+    assert_eq!(local.channel.standing(place), Standing::First);
 }
 
 #[test]

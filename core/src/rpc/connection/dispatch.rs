@@ -23,7 +23,7 @@ use crate::rpc::wire::limits::{Limits, exceeds};
 use crate::time::Now;
 
 /// The action to take on a frame whose header has arrived.
-enum Verdict {
+enum FrameAction {
     /// Receive the whole frame, or reassemble the message if it is fragmented.
     Take,
     /// Append this `Fragment` to the partly received message on its lane (reassembly slot).
@@ -60,26 +60,26 @@ impl Connection {
 
             let frame = match receiver.header() {
                 Some(header) => match self.judge(now, receiver, header)? {
-                    Verdict::Take if header.is_fragmented() => {
+                    FrameAction::Take if header.is_fragmented() => {
                         // The first frame of a fragmented message has no body (§5.10.1).
                         receiver.begin(header, now.mono)?;
                         continue;
                     }
-                    Verdict::Take => receiver.take(header, now.mono)?,
-                    Verdict::Piece => match self.read_fragment(now, receiver, header)? {
+                    FrameAction::Take => receiver.take(header, now.mono)?,
+                    FrameAction::Piece => match self.read_fragment(now, receiver, header)? {
                         Some(frame) => Some(frame),
                         // The message is incomplete, but other frames may follow its fragment.
                         None if receiver.has_more() => continue,
                         None => None,
                     },
-                    Verdict::Abort => {
+                    FrameAction::Abort => {
                         // The peer has abandoned a message of which it has sent some fragments.
                         self.on_abort(receiver.abort(header)?)?;
                         continue;
                     }
                     // The metadata after the header is incomplete. The next call judges it again.
-                    Verdict::Wait => return Ok(()),
-                    Verdict::Skip => {
+                    FrameAction::Wait => return Ok(()),
+                    FrameAction::Skip => {
                         receiver.pass_over(header);
                         continue;
                     }
@@ -144,14 +144,14 @@ impl Connection {
         now: Now,
         receiver: &Receiver,
         header: FrameHeader,
-    ) -> Result<Verdict, CloseReason> {
+    ) -> Result<FrameAction, CloseReason> {
         let body_len = header.body_len as usize;
         if body_len > SKIP_LEN_MAX {
             return Err(CloseReason::Protocol("a body has at most 256 MiB"));
         }
         if self.is_confined() && !is_open_to_guests(header.kind) {
             self.stats.gossip_dropped += 1;
-            return Ok(Verdict::Skip);
+            return Ok(FrameAction::Skip);
         }
 
         match header.kind {
@@ -163,20 +163,20 @@ impl Connection {
             Kind::Intern if body_len > COPY_LEN_MAX || !receiver.is_extension_fitting(header) => {
                 return Err(CloseReason::Protocol("a method's definition is small"));
             }
-            Kind::Intern => return Ok(Verdict::Take),
+            Kind::Intern => return Ok(FrameAction::Take),
 
             Kind::Gossip if body_len > GOSSIP_LEN_MAX || !receiver.is_extension_fitting(header) => {
                 self.stats.gossip_dropped += 1;
-                return Ok(Verdict::Skip);
+                return Ok(FrameAction::Skip);
             }
-            Kind::Gossip => return Ok(Verdict::Take),
+            Kind::Gossip => return Ok(FrameAction::Take),
 
             Kind::Room => {
                 let is_fitting = receiver.is_extension_fitting(header);
                 if !is_fitting || !(TOTALS_LEN..=COPY_LEN_MAX).contains(&body_len) {
                     return Err(CloseReason::Protocol(TOO_SHORT));
                 }
-                return Ok(Verdict::Take);
+                return Ok(FrameAction::Take);
             }
             // A later version may add kinds. It marks those that must not be skipped (§5.2.3).
             Kind::Unknown(_) if header.flags & FLAG_ESSENTIAL != 0 => {
@@ -186,7 +186,7 @@ impl Connection {
             }
             Kind::Unknown(_) => {
                 self.stats.unknown_frames += 1;
-                return Ok(Verdict::Skip);
+                return Ok(FrameAction::Skip);
             }
 
             Kind::Data if header.flags & FLAG_END != 0 => {
@@ -195,18 +195,18 @@ impl Connection {
             Kind::Data => {
                 return self.judge_chunk(now, receiver, header).map_err(CloseReason::Protocol);
             }
-            Kind::Fragment if header.flags & FLAG_ABORT != 0 => return Ok(Verdict::Abort),
-            Kind::Fragment => return Ok(Verdict::Piece),
+            Kind::Fragment if header.flags & FLAG_ABORT != 0 => return Ok(FrameAction::Abort),
+            Kind::Fragment => return Ok(FrameAction::Piece),
 
             Kind::Credit if body_len != 8 || !receiver.is_extension_fitting(header) => {
                 return Err(CloseReason::Protocol("a grant is a number of 8 bytes"));
             }
-            Kind::Credit => return Ok(Verdict::Take),
+            Kind::Credit => return Ok(FrameAction::Take),
 
             // The remaining kinds have no body to wait for, so they are handled here and skipped.
             Kind::Cancel => {
                 let Some(stamp) = stamp_of_end(receiver, header) else {
-                    return Ok(Verdict::Wait);
+                    return Ok(FrameAction::Wait);
                 };
                 self.stamps.observe(now, stamp);
                 self.on_cancel(now, header.call);
@@ -221,7 +221,7 @@ impl Connection {
         }
 
         self.stats.frames_in += 1;
-        Ok(Verdict::Skip)
+        Ok(FrameAction::Skip)
     }
 
     /// Answers a `Ping`, or measures the round trip with a `Pong`. Fails if the peer has left too
@@ -249,13 +249,13 @@ impl Connection {
         now: Now,
         receiver: &Receiver,
         header: FrameHeader,
-    ) -> Result<Verdict, CloseReason> {
+    ) -> Result<FrameAction, CloseReason> {
         if header.kind != Kind::Response && !self.methods.has(header.method) {
             return Err(CloseReason::Protocol("a method is defined before it is used"));
         }
         receiver.check_fragmented(header).map_err(CloseReason::Protocol)?;
         let Some(is_too_large) = self.exceeds_limits(receiver, header) else {
-            return Ok(Verdict::Wait);
+            return Ok(FrameAction::Wait);
         };
 
         // This bookkeeping also covers messages that are refused below. The peer has counted a
@@ -277,7 +277,7 @@ impl Connection {
             && let Some((code, why)) = self.refusal(header.call)
         {
             self.reject(now, header, code, why)?;
-            return Ok(Verdict::Skip);
+            return Ok(FrameAction::Skip);
         }
 
         match header.kind {
@@ -294,7 +294,7 @@ impl Connection {
             }
             // All other checks have passed. A large message must also fit its budget whole
             // (§5.12.3).
-            _ if !is_large || self.budgets.try_reserve(header) => return Ok(Verdict::Take),
+            _ if !is_large || self.budgets.try_reserve(header) => return Ok(FrameAction::Take),
             // The budget is full. This side never stops reading, so it refuses the message.
             Kind::Response => {
                 self.stats.answers_dropped += 1;
@@ -303,7 +303,7 @@ impl Connection {
             _ if self.is_confined() => self.reject(now, header, Code::Overloaded, BYTES_FULL)?,
             _ => self.reject(now, header, Code::Overloaded, self.budgets.refusal(header))?,
         }
-        Ok(Verdict::Skip)
+        Ok(FrameAction::Skip)
     }
 
     /// Returns whether a message's body, extension or headers exceed this side's limits (§5.7.2).
@@ -326,12 +326,12 @@ impl Connection {
         now: Now,
         receiver: &Receiver,
         header: FrameHeader,
-    ) -> Result<Verdict, &'static str> {
+    ) -> Result<FrameAction, &'static str> {
         if header.is_fragmented() {
             return Err("the end of a stream is one frame");
         }
         let Some(stamp) = stamp_of_end(receiver, header) else {
-            return Ok(Verdict::Wait);
+            return Ok(FrameAction::Wait);
         };
 
         self.stamps.observe(now, stamp);
@@ -341,7 +341,7 @@ impl Connection {
             self.stats.chunks_in += 1;
             self.events.push_back(Event::Finished(of));
         }
-        Ok(Verdict::Skip)
+        Ok(FrameAction::Skip)
     }
 
     /// Decides how to treat a `Data` frame that has a chunk. The error names the violated protocol
@@ -354,7 +354,7 @@ impl Connection {
         now: Now,
         receiver: &Receiver,
         header: FrameHeader,
-    ) -> Result<Verdict, &'static str> {
+    ) -> Result<FrameAction, &'static str> {
         receiver.check_fragmented(header)?;
         if exceeds(header.body_len as usize, self.config.message_len_max)
             || !receiver.is_extension_fitting(header)
@@ -363,20 +363,20 @@ impl Connection {
         }
 
         if !header.is_fragmented() && header.body_len as usize <= COPY_LEN_MAX {
-            return Ok(Verdict::Take);
+            return Ok(FrameAction::Take);
         }
 
         // A frame that waits is judged again, so the chunk is not counted before its extension has
         // arrived.
         if receiver.extension(header).is_none() {
-            return Ok(Verdict::Wait);
+            return Ok(FrameAction::Wait);
         }
         let Some(stream) = self.stream_of(header)? else {
             // The call has ended, so the chunk is not buffered.
-            return Ok(Verdict::Skip);
+            return Ok(FrameAction::Skip);
         };
         self.streams.begin_chunk(now.mono, stream, header)?;
-        Ok(Verdict::Take)
+        Ok(FrameAction::Take)
     }
 
     /// Passes a completely received frame to the method that handles its kind.

@@ -17,7 +17,7 @@ use core::time::Duration;
 use crate::rpc::flow::budget::{ALL_OF_IT, Allowance, Budget};
 use crate::rpc::flow::depth_quotas::{BlockedBy, CallLimits, Class, Group};
 use crate::rpc::send::calls::{Calls, Open, Progress};
-use crate::rpc::send::overload::{Outcome, Overload, Verdict, Wait};
+use crate::rpc::send::overload::{Outcome, Overload, Treatment, Wait};
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
 use crate::rpc::send::waiting_call::{WAITING_OVERHEAD, WaitingCall};
 use crate::rpc::stream::Streams;
@@ -335,27 +335,27 @@ impl PendingCalls {
 
             // Skip the overload check for the only waiting call. That call delays no other, and its
             // outcome says nothing about overload.
-            let verdict = match self.count {
-                1 => Verdict::Begin,
+            let treatment = match self.count {
+                1 => Treatment::Begin,
                 _ => {
                     let wait = Wait::of(calls.get(waiter.call)?.waiting()?, class);
                     self.overload.judge(now, waiter.call, wait)
                 }
             };
-            match verdict {
-                Verdict::Begin => {
+            match treatment {
+                Treatment::Begin => {
                     queue.waiters.begin(waiter);
                     let (number, waited) = calls.begin(waiter.call, limits)?;
                     self.leave(&waited);
                     return Some(Dequeued::Begun(waiter.call, number, waited));
                 }
-                Verdict::Refuse => {
+                Treatment::Refuse => {
                     // The call has too little time left to finish (§5.12.12).
                     queue.waiters.skip(waiter);
                     let blocked_by = queue.last_blocked_by.unwrap_or(BlockedBy::Slot);
                     return Some(Dequeued::TooLate(waiter.call, blocked_by));
                 }
-                Verdict::PassOver => {
+                Treatment::PassOver => {
                     // The call lets later ones go first. The next call of this queue may fit, so
                     // every queue gets another turn.
                     queue.waiters.skip(waiter);

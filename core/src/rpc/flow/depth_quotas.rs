@@ -98,7 +98,7 @@ pub(crate) enum BlockedBy {
 
 /// The slots and the bytes of the peer's budgets that a set of calls uses.
 #[derive(Clone, Copy, Debug, Default)]
-struct Tally {
+struct QuotaUsage {
     calls: u32,
     streams: u32,
     /// The number of `calls` that have a long timeout or none. `patient_streams` is the same for
@@ -113,18 +113,18 @@ struct Tally {
 /// and per depth (the number of handlers that a call is nested in).
 #[derive(Debug, Default)]
 pub(crate) struct DepthQuotas {
-    all: Tally,
-    levels: [Tally; LEVELS],
+    all: QuotaUsage,
+    levels: [QuotaUsage; LEVELS],
     /// The slots and bytes used by streams without a deadline, which may never free them. They are
     /// included in the same entry of `levels`.
-    endless: [Tally; LEVELS],
+    endless: [QuotaUsage; LEVELS],
     /// The slots and bytes used by background calls. They are included in the same entry of
     /// `levels`.
-    background: [Tally; LEVELS],
+    background: [QuotaUsage; LEVELS],
     /// The part of `background` that is also part of `endless`.
-    endless_background: [Tally; LEVELS],
+    endless_background: [QuotaUsage; LEVELS],
     /// The slots and bytes that each group uses at each level, if it uses any.
-    groups: BTreeMap<(Group, usize), Tally>,
+    groups: BTreeMap<(Group, usize), QuotaUsage>,
 }
 
 impl DepthQuotas {
@@ -136,19 +136,19 @@ impl DepthQuotas {
     /// Counts the call slot and the bytes of the peer's budgets that a starting call uses.
     #[inline(always)]
     pub(crate) fn add(&mut self, class: Class) {
-        self.change(class, Tally::plus);
+        self.change(class, QuotaUsage::plus);
     }
 
     /// Stops counting the call slot and budget bytes of a call that was counted with `add`.
     #[inline(always)]
     pub(crate) fn remove(&mut self, class: Class) {
-        self.change(class, Tally::minus);
+        self.change(class, QuotaUsage::minus);
     }
 
     #[inline(always)]
-    fn change(&mut self, class: Class, change: impl Fn(Tally, Tally) -> Tally) {
+    fn change(&mut self, class: Class, change: impl Fn(QuotaUsage, QuotaUsage) -> QuotaUsage) {
         let level = class.level();
-        let one = Tally::of(class);
+        let one = QuotaUsage::of(class);
         self.all = change(self.all, one);
         self.levels[level] = change(self.levels[level], one);
         if class.is_endless {
@@ -160,9 +160,14 @@ impl DepthQuotas {
     }
 
     #[cold]
-    fn change_group(&mut self, group: Group, class: Class, change: impl Fn(Tally, Tally) -> Tally) {
+    fn change_group(
+        &mut self,
+        group: Group,
+        class: Class,
+        change: impl Fn(QuotaUsage, QuotaUsage) -> QuotaUsage,
+    ) {
         let level = class.level();
-        let one = Tally::of(class);
+        let one = QuotaUsage::of(class);
         if class.priority == Priority::Background {
             self.background[level] = change(self.background[level], one);
             if class.is_endless {
@@ -201,7 +206,7 @@ impl DepthQuotas {
     /// For a large request, only the large requests of its own priority count. So each priority
     /// can begin one, however many of the other are open (§5.16.4).
     #[inline(always)]
-    fn level_of(&self, class: Class) -> Tally {
+    fn level_of(&self, class: Class) -> QuotaUsage {
         let level = self.levels[class.level()];
         if !class.is_charged() {
             return level;
@@ -212,7 +217,7 @@ impl DepthQuotas {
             Priority::Normal => level.charged - in_background,
             Priority::Background => in_background,
         };
-        Tally { charged, ..level }
+        QuotaUsage { charged, ..level }
     }
 
     /// Returns the share that the call would exceed, if any. The check counts the open calls of its
@@ -271,7 +276,7 @@ impl DepthQuotas {
         // For the share of background calls, those that remain count twice.
         let doubled = match blocked_by {
             BlockedBy::BackgroundShare => self.endless_background[level],
-            _ => Tally::default(),
+            _ => QuotaUsage::default(),
         };
         let limits = limits.with_more_held(doubled.charged);
         // Of the calls at this level only the endless streams would remain, so they decide whether
@@ -281,13 +286,14 @@ impl DepthQuotas {
 
     /// Returns the open calls that are sure to end while a call at `level` waits: those that are at
     /// least as deep, except streams without a deadline.
-    fn sure_to_end(&self, level: usize) -> Tally {
+    fn sure_to_end(&self, level: usize) -> QuotaUsage {
         let of_levels = self.levels[level..].iter().zip(&self.endless[level..]);
-        of_levels.fold(Tally::default(), |ending, (&all, &endless)| ending.plus(all.minus(endless)))
+        of_levels
+            .fold(QuotaUsage::default(), |ending, (&all, &endless)| ending.plus(all.minus(endless)))
     }
 }
 
-impl Tally {
+impl QuotaUsage {
     #[inline]
     fn of(class: Class) -> Self {
         let charged = class.charge.into();
@@ -322,7 +328,7 @@ impl Tally {
         }
     }
 
-    /// Returns the numbers of calls and of streams in this tally that compete with `class` for call
+    /// Returns the numbers of calls and of streams counted here that compete with `class` for call
     /// slots. Calls with short and long timeouts may have separate pools.
     #[inline(always)]
     fn rivals(self, limits: CallLimits, class: Class) -> (u32, u32) {
@@ -333,7 +339,7 @@ impl Tally {
         }
     }
 
-    /// Returns the resource that a new call would lack at the peer while the calls in this tally
+    /// Returns the resource that a new call would lack at the peer while the calls counted here
     /// are open. `own` counts the open calls that are nested in as many handlers as the new one.
     #[inline(always)]
     fn blocked_by(self, own: Self, limits: CallLimits, class: Class) -> Option<BlockedBy> {

@@ -5,7 +5,7 @@ use core::num::NonZeroUsize;
 use core::time::Duration;
 
 use crate::id::NodeId;
-use crate::rpc::send::overload::{Outcome, Overload, Verdict, Wait, limited_wait_max};
+use crate::rpc::send::overload::{Outcome, Overload, Treatment, Wait, limited_wait_max};
 use crate::rpc::send::wait_queue::{WaitQueue, Waiter};
 use crate::rpc::types::ids::CallId;
 use crate::rpc::types::priority::Priority;
@@ -34,7 +34,7 @@ pub struct HandlerQueue {
 /// The state of a call in a [`HandlerQueue`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Admission {
+pub enum HandlerState {
     /// The call waits for a running handler to end.
     Waiting,
     /// The call's handler may run.
@@ -51,7 +51,7 @@ struct Entry {
     wait: Wait,
     /// The time at which the call is refused if it still waits.
     refuse_at: Option<Instant>,
-    admission: Admission,
+    state: HandlerState,
 }
 
 impl HandlerQueue {
@@ -95,7 +95,7 @@ impl HandlerQueue {
         let serial = self.serial;
         let wait = Wait::at_server(method, priority, now, timeout, round_trip);
         let refuse_at = timeout.map(|timeout| now + limited_wait_max(timeout));
-        let entry = Entry { serial, caller, wait, refuse_at, admission: Admission::Waiting };
+        let entry = Entry { serial, caller, wait, refuse_at, state: HandlerState::Waiting };
         let slot = self.entries.insert(entry);
         let call = CallId { slot, serial };
         self.enqueue(call);
@@ -127,7 +127,7 @@ impl HandlerQueue {
 
     /// Returns when to call [`handle_timeout`](Self::handle_timeout) for `call`.
     pub fn poll_timeout(&self, call: CallId) -> Option<Instant> {
-        find(&self.entries, call).filter(|entry| entry.admission == Admission::Waiting)?.refuse_at
+        find(&self.entries, call).filter(|entry| entry.state == HandlerState::Waiting)?.refuse_at
     }
 
     /// Refuses `call` if it has waited as long as it may.
@@ -135,7 +135,7 @@ impl HandlerQueue {
         if self.poll_timeout(call).is_some_and(|at| at <= now)
             && let Some(entry) = self.entries.get_mut(call.slot())
         {
-            entry.admission = Admission::Refused;
+            entry.state = HandlerState::Refused;
             self.waiting -= 1;
         }
     }
@@ -146,45 +146,45 @@ impl HandlerQueue {
             self.enqueue(call);
         }
         while self.free > 0 && self.waiting > 0 {
-            let (call, verdict) = self.judge_next(now)?;
-            let admission = match verdict {
-                Verdict::Begin => Admission::Running,
-                Verdict::Refuse => Admission::Refused,
-                Verdict::PassOver => continue,
+            let (call, treatment) = self.judge_next(now)?;
+            let state = match treatment {
+                Treatment::Begin => HandlerState::Running,
+                Treatment::Refuse => HandlerState::Refused,
+                Treatment::PassOver => continue,
             };
-            self.entries.get_mut(call.slot())?.admission = admission;
+            self.entries.get_mut(call.slot())?.state = state;
             self.waiting -= 1;
-            self.free -= usize::from(admission == Admission::Running);
+            self.free -= usize::from(state == HandlerState::Running);
             return Some(call);
         }
         None
     }
 
     /// Returns the state of `call`, or `None` if it has been removed.
-    pub fn admission(&self, call: CallId) -> Option<Admission> {
-        find(&self.entries, call).map(|entry| entry.admission)
+    pub fn state(&self, call: CallId) -> Option<HandlerState> {
+        find(&self.entries, call).map(|entry| entry.state)
     }
 
     /// Dequeues the next waiting call, and decides whether it can still finish in time. A lone call
     /// that has only just arrived begins without that check. If the queue is empty, a call that
     /// `overload` has deferred begins, also without the check.
-    fn judge_next(&mut self, now: Instant) -> Option<(CallId, Verdict)> {
+    fn judge_next(&mut self, now: Instant) -> Option<(CallId, Treatment)> {
         let is_waiting = |call| is_waiting(&self.entries, call);
         let Some((waiter, _)) = self.waiters.next(is_waiting) else {
             let mut passed_over =
                 core::iter::from_fn(|| self.overload.pop_passed_over(Instant::FAR_FUTURE));
-            return Some((passed_over.find(|call| is_waiting(*call))?, Verdict::Begin));
+            return Some((passed_over.find(|call| is_waiting(*call))?, Treatment::Begin));
         };
         let wait = find(&self.entries, waiter.call)?.wait;
-        let verdict = match self.waiting {
-            1 if wait.since == now => Verdict::Begin,
+        let treatment = match self.waiting {
+            1 if wait.since == now => Treatment::Begin,
             _ => self.overload.judge(now, waiter.call, wait),
         };
-        match verdict {
-            Verdict::Begin => self.waiters.begin(waiter),
-            Verdict::Refuse | Verdict::PassOver => self.waiters.skip(waiter),
+        match treatment {
+            Treatment::Begin => self.waiters.begin(waiter),
+            Treatment::Refuse | Treatment::PassOver => self.waiters.skip(waiter),
         }
-        Some((waiter.call, verdict))
+        Some((waiter.call, treatment))
     }
 
     fn enqueue(&mut self, call: CallId) {
@@ -199,10 +199,10 @@ impl HandlerQueue {
 
     fn remove(&mut self, now: Instant, call: CallId, outcome: Outcome) {
         let removed = self.entries.remove_if(call.slot, |entry| entry.serial == call.serial);
-        let Some(Entry { wait, admission, .. }) = removed else { return };
-        let was_waiting = admission == Admission::Waiting;
+        let Some(Entry { wait, state, .. }) = removed else { return };
+        let was_waiting = state == HandlerState::Waiting;
         self.waiting -= usize::from(was_waiting);
-        self.free += usize::from(admission == Admission::Running);
+        self.free += usize::from(state == HandlerState::Running);
         self.overload.handle_outcome(now, call, was_waiting.then_some(wait), outcome);
     }
 }
@@ -212,7 +212,7 @@ fn find(entries: &Slots<Entry>, call: CallId) -> Option<&Entry> {
 }
 
 fn is_waiting(entries: &Slots<Entry>, call: CallId) -> bool {
-    find(entries, call).is_some_and(|entry| entry.admission == Admission::Waiting)
+    find(entries, call).is_some_and(|entry| entry.state == HandlerState::Waiting)
 }
 
 #[cfg(test)]
@@ -247,12 +247,12 @@ mod tests {
             drain_end.into_iter().for_each(|end| queue.shorten(at(2), calls[1], at(end)));
             assert_eq!(calls.map(|call| queue.poll_timeout(call)), [None, Some(at(refused_at))]);
             for (now, second) in
-                [(refused_at - 1, Admission::Waiting), (refused_at, Admission::Refused)]
+                [(refused_at - 1, HandlerState::Waiting), (refused_at, HandlerState::Refused)]
             {
                 calls.into_iter().for_each(|call| queue.handle_timeout(at(now), call));
                 assert_eq!(
-                    calls.map(|call| queue.admission(call)),
-                    [Admission::Running, second].map(Some)
+                    calls.map(|call| queue.state(call)),
+                    [HandlerState::Running, second].map(Some)
                 );
             }
         }
@@ -277,19 +277,19 @@ mod tests {
                     now + patience,
                 ));
                 calls.retain(|&(call, cancel_at)| {
-                    let is_running = queue.admission(call) == Some(Admission::Running);
+                    let is_running = queue.state(call) == Some(HandlerState::Running);
                     if is_running && rng.below_u64(24) < seed {
                         queue.finish(now, call);
                     } else if cancel_at <= now && !(is_running && seed < 2) {
                         queue.cancel(now, call);
                     }
-                    queue.admission(call).is_some()
+                    queue.state(call).is_some()
                 });
                 while queue.poll_decided(now).is_some() {}
                 let count =
-                    |state| calls.iter().filter(|it| queue.admission(it.0) == Some(state)).count();
-                let running = count(Admission::Running);
-                assert_eq!(running, (running + count(Admission::Waiting)).min(limit.get()));
+                    |state| calls.iter().filter(|it| queue.state(it.0) == Some(state)).count();
+                let running = count(HandlerState::Running);
+                assert_eq!(running, (running + count(HandlerState::Waiting)).min(limit.get()));
                 assert!(queue.waiters.len() < 150);
             }
         }

@@ -46,7 +46,7 @@ pub(crate) struct Overload {
     methods: BTreeMap<MethodKey, Method>,
     /// The open calls that have left the queue and begun.
     begun: BTreeMap<CallId, CallTimes>,
-    /// The calls that were [passed over](Verdict::PassOver), by the time at which they return to
+    /// The calls that were [passed over](Treatment::PassOver), by the time at which they return to
     /// their queue. Some may have ended since.
     passed_over: BinaryHeap<Reverse<(Instant, CallId)>>,
     /// The time until which the outcomes are remembered if no call waits.
@@ -121,7 +121,7 @@ pub(crate) enum Outcome {
 
 /// The treatment of the next waiting call, now that there is capacity for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Treatment {
     Begin,
     /// The call would miss its deadline, so it fails now.
     Refuse,
@@ -147,7 +147,7 @@ impl Overload {
 
     /// Decides whether `call`, which has waited until `now`, can still finish in time. The caller
     /// must take the call out of its queue in any case.
-    pub(crate) fn judge(&mut self, now: Instant, call: CallId, waiting: Wait) -> Verdict {
+    pub(crate) fn judge(&mut self, now: Instant, call: CallId, waiting: Wait) -> Treatment {
         let times = CallTimes::of(waiting, now);
         let waited = now.since(waiting.since);
         let method = self.methods.entry(times.method).or_default();
@@ -159,7 +159,7 @@ impl Overload {
         method.handle_age(waited);
 
         if waiting.timeout.is_some_and(|timeout| waiting.is_too_late(method, waited, timeout)) {
-            return Verdict::Refuse;
+            return Treatment::Refuse;
         }
 
         // An outer timeout is only an estimate, so a call that would miss it is deferred and not
@@ -171,11 +171,11 @@ impl Overload {
             && waiting.is_too_late(method, waited, timeout)
         {
             self.passed_over.push(Reverse((waiting.since + clearly_after(timeout), call)));
-            return Verdict::PassOver;
+            return Treatment::PassOver;
         }
 
         self.begun.insert(call, times);
-        Verdict::Begin
+        Treatment::Begin
     }
 
     /// Records the `outcome` of `call`, unless it never waited. `waiting` describes it if it has

@@ -41,7 +41,7 @@ struct SetsByPriority {
 #[derive(Debug, Default)]
 struct Set {
     rotation: Rotation,
-    survey: Mutex<Option<Cached<Survey>>>,
+    health: Mutex<Option<Cached<HealthSummary>>>,
     substitutes: Mutex<Option<Cached<Arc<Topology>>>>,
     /// The time at which a subscription has last found no server among these members.
     no_server_at: Mutex<Option<Instant>>,
@@ -61,7 +61,7 @@ pub(crate) struct Candidates<'a> {
 
 /// A summary of how well the members of a set could take the calls of a sick one.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Survey {
+pub(super) struct HealthSummary {
     /// Whether any member can be expected to succeed.
     pub(super) has_healthy: bool,
     /// The time within which enough healthy members reply, or `None` if they are too few.
@@ -115,7 +115,7 @@ impl Candidates<'_> {
         self.priority
     }
 
-    /// Returns the same members, with the survey that the main balancer has made of them.
+    /// Returns the same members, with the health summary that the main balancer has made of them.
     pub(crate) fn for_main_balancer(&self) -> Self {
         Self { members: self.members.clone(), priority: Priority::Normal, ..*self }
     }
@@ -145,12 +145,12 @@ impl Candidates<'_> {
         *lock(&self.set().no_server_at) = Some(now);
     }
 
-    pub(super) fn recent_survey(&self, now: Instant) -> Option<Survey> {
-        self.recent(now, &self.set().survey)
+    pub(super) fn recent_health(&self, now: Instant) -> Option<HealthSummary> {
+        self.recent(now, &self.set().health)
     }
 
-    pub(super) fn set_survey(&self, now: Instant, survey: Survey) {
-        *lock(&self.set().survey) = Some(self.cached(now, survey));
+    pub(super) fn set_health(&self, now: Instant, health: HealthSummary) {
+        *lock(&self.set().health) = Some(self.cached(now, health));
     }
 
     /// Returns the last result of [`find_substitutes`](Self::find_substitutes), if it is recent.
@@ -166,10 +166,10 @@ impl Candidates<'_> {
         now: Instant,
         mut is_avoided: impl FnMut(NodeId) -> bool,
     ) -> Arc<Topology> {
-        // With an old survey, all members could be ejected in favour of each other.
-        *lock(&self.sets.normal.survey) = None;
+        // With an old health summary, all members could be ejected in favour of each other.
+        *lock(&self.sets.normal.health) = None;
         if self.priority == Priority::Background {
-            *lock(&self.sets.background.survey) = None;
+            *lock(&self.sets.background.health) = None;
         }
 
         let before = lock(&self.set().substitutes).as_ref().map(|cached| cached.value.clone());

@@ -274,11 +274,11 @@ struct Direction {
 }
 
 /// A handle with which a test blocks one direction of a fake stream.
-pub(crate) struct Gate(Arc<Mutex<Direction>>);
+pub(crate) struct WriteBlocker(Arc<Mutex<Direction>>);
 
-impl Gate {
+impl WriteBlocker {
     /// Makes all further writes in this direction return `Pending`.
-    pub(crate) fn close(&self) {
+    pub(crate) fn block(&self) {
         lock(&self.0).is_full = true;
     }
 }
@@ -308,8 +308,8 @@ impl FakeStream {
     }
 
     /// Returns a handle that can block the other end's writes to this end.
-    pub(crate) fn gate(&self) -> Gate {
-        Gate(self.incoming.clone())
+    pub(crate) fn write_blocker(&self) -> WriteBlocker {
+        WriteBlocker(self.incoming.clone())
     }
 
     fn end(&self) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chinwag_core::__driver::rpc::channel::{Message, Ticket};
+use chinwag_core::__driver::rpc::channel::{Message, QueuePlace};
 use chinwag_core::id::Epoch;
 use chinwag_core::rpc::{Code, MailboxId, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::Now;
@@ -13,8 +13,8 @@ use crate::base::runtime::Boxed;
 use crate::call::admission::not_admitted;
 use crate::call::outbound::OutboundRequest;
 use crate::call::target::Target;
+use crate::link::one_way::delivery_record::DeliveryRecord;
 use crate::link::one_way::shared_channel::{Address, SharedChannel};
-use crate::link::one_way::tally::Tally;
 use crate::serve::registry::shaped;
 use crate::stats::meter::Meter;
 
@@ -79,16 +79,20 @@ impl Target {
         result
     }
 
-    /// Waits until every message of `tally` has started its handler or is lost. Fails on a timeout,
-    /// or if `tally` has losses to report.
-    pub(super) async fn flush(&self, mailbox: MailboxId, tally: &Tally) -> Result<(), Status> {
+    /// Waits until every message of `record` has started its handler or is lost. Fails on a
+    /// timeout, or if `record` has losses to report.
+    pub(super) async fn flush(
+        &self,
+        mailbox: MailboxId,
+        record: &DeliveryRecord,
+    ) -> Result<(), Status> {
         let node = &self.shared.node;
         let patience = self.patience(node.runtime.now().mono);
 
         // The ends are read before any wait, so that later messages do not prolong the flush. A
         // channel that is gone has settled all its messages.
         let channels = self.shared.links.channels.of(self.peer, mailbox);
-        let ends: Vec<_> = channels.iter().map(|channel| tally.end(channel.address.run)).collect();
+        let ends: Vec<_> = channels.iter().map(|channel| record.end(channel.address.run)).collect();
         node.quick_calls.extend().await;
 
         for (shared_channel, end) in channels.iter().zip(ends) {
@@ -102,7 +106,7 @@ impl Target {
             }
         }
 
-        tally.take_lost().map_or(Ok(()), |lost| Err(lost.to_status(self.peer)))
+        record.take_lost().map_or(Ok(()), |lost| Err(lost.to_status(self.peer)))
     }
 
     /// Queues a one-way message without waiting for the receiver's capacity.
@@ -146,7 +150,7 @@ impl Target {
         let enter = |latest: &_| unaccepted.enter(now, latest, self.group(), must_yield);
         let joined = match channels.with_latest(self.peer, mailbox, enter) {
             Some(Entry::Accepted) => return Ok(()),
-            Some(Entry::Joined(shared_channel, ticket)) => Some((shared_channel, ticket)),
+            Some(Entry::Joined(shared_channel, place)) => Some((shared_channel, place)),
             None => None,
         };
         self.send_slowly_boxed(now, mailbox, unaccepted, joined).await
@@ -159,7 +163,7 @@ impl Target {
         began: Now,
         mailbox: MailboxId,
         unaccepted: UnacceptedMessage<'a>,
-        joined: Option<(Arc<SharedChannel>, Ticket)>,
+        joined: Option<(Arc<SharedChannel>, QueuePlace)>,
     ) -> Boxed<'a, Result<(), Status>> {
         Box::pin(self.send_slowly(began, mailbox, unaccepted, joined))
     }
@@ -171,12 +175,12 @@ impl Target {
         began: Now,
         mailbox: MailboxId,
         mut unaccepted: UnacceptedMessage<'_>,
-        mut joined: Option<(Arc<SharedChannel>, Ticket)>,
+        mut joined: Option<(Arc<SharedChannel>, QueuePlace)>,
     ) -> Result<(), Status> {
         let patience = self.patience(began.mono);
         loop {
-            let (shared_channel, ticket) = match joined.take() {
-                Some((shared_channel, ticket)) => (shared_channel, Some(ticket)),
+            let (shared_channel, place) = match joined.take() {
+                Some((shared_channel, place)) => (shared_channel, Some(place)),
                 None => {
                     let now = self.shared.node.runtime.now();
                     (self.shared_channel(now, mailbox, unaccepted.message())?, None)
@@ -184,7 +188,7 @@ impl Target {
             };
 
             let offer =
-                self.wait_for_capacity(&shared_channel, &mut unaccepted, patience, ticket).await?;
+                self.wait_for_capacity(&shared_channel, &mut unaccepted, patience, place).await?;
             match offer {
                 Some(Offer::Accepted) => return Ok(()),
                 Some(Offer::Unfit(error)) => {
@@ -222,7 +226,7 @@ impl Target {
         let attachments = attachments.into();
         Ok(UnacceptedMessage::new(
             Message { name, headers, body, attachments },
-            self.tally.as_ref(),
+            self.record.as_ref(),
         ))
     }
 

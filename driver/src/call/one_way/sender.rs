@@ -13,7 +13,7 @@ use crate::call::reply::Reply;
 use crate::call::request::Request;
 use crate::call::route::{Route, StreamRoute};
 use crate::call::stream_call::StreamCall;
-use crate::link::one_way::tally::Tally;
+use crate::link::one_way::delivery_record::DeliveryRecord;
 use crate::message::method::{Method, Received, Streaming};
 use crate::serve::service::{Handler, Service, StreamHandler};
 
@@ -44,17 +44,17 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// report of a loss away from its owner. A clone of its client counts its messages for this sender.
 pub struct OneWaySender<S> {
     client: Client<S>,
-    tally: Arc<Tally>,
+    record: Arc<DeliveryRecord>,
 }
 
 impl<S> Client<S> {
     /// Returns a new sender with this client's options. Create it before you send: its
     /// [`flush`](OneWaySender::flush) covers only the messages that go through it.
     pub fn sender(&self) -> OneWaySender<S> {
-        let tally = Arc::<Tally>::default();
+        let record = Arc::<DeliveryRecord>::default();
         let mut client = self.clone();
-        client.target.tally = Some(tally.clone());
-        OneWaySender { client, tally }
+        client.target.record = Some(record.clone());
+        OneWaySender { client, record }
     }
 }
 
@@ -74,7 +74,7 @@ impl<S: Service> OneWaySender<S> {
     /// A member that refuses several messages of a batch reports only their number. The flush of
     /// every sender in that batch then fails.
     pub async fn flush(&mut self) -> Result<(), Status> {
-        self.client.target.flush(Client::<S>::MAILBOX, &self.tally).await
+        self.client.target.flush(Client::<S>::MAILBOX, &self.record).await
     }
 }
 

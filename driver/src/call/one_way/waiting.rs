@@ -2,9 +2,9 @@
 //! a peer. If the receiver has no capacity, the sender first waits in the channel's queue of
 //! senders (`docs/protocol.md` §5.6.1, §5.6.5).
 //!
-//! A waiting sender keeps its message, and has a *ticket* for its place in the queue. The channel
-//! *calls* the ticket when it has reserved capacity, which the sender then *claims*. The senders of
-//! one *group* keep their order. The channel's *carrier* is its connection, or this node itself.
+//! A waiting sender keeps its message, and has a *place* in the queue. The channel *calls* the
+//! place when it has reserved capacity, which the sender then *claims*. The senders of one *group*
+//! keep their order. The channel's *carrier* is its connection, or this node itself.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chinwag_core::__driver::rpc::channel::{Carrier, Channel, Group, Message, Standing, Ticket};
+use chinwag_core::__driver::rpc::channel::{
+    Carrier, Channel, Group, Message, QueuePlace, Standing,
+};
 use chinwag_core::rpc::{Code, RequestError, Status};
 use chinwag_core::time::{Instant, Now};
 
@@ -22,15 +24,15 @@ use crate::base::streak::yield_now;
 use crate::base::watermark::Watermark;
 use crate::call::options::Timeout;
 use crate::call::target::Target;
+use crate::link::one_way::delivery_record::DeliveryRecord;
 use crate::link::one_way::shared_channel::{By, SharedChannel};
-use crate::link::one_way::tally::Tally;
 
 /// A one-way message that its sender still owns. A shared channel takes the message out only when
 /// it accepts it, so a rejected message is never dropped under its lock.
 pub(super) struct UnacceptedMessage<'a> {
     message: Option<Message>,
     /// The record in which the message counts once it is accepted.
-    tally: Option<&'a Arc<Tally>>,
+    record: Option<&'a Arc<DeliveryRecord>>,
 }
 
 /// The result of offering a one-way message to a shared channel.
@@ -46,7 +48,7 @@ pub(super) enum Offer {
 pub(super) enum Entry {
     Accepted,
     /// The sender has a place in the queue of senders.
-    Joined(Arc<SharedChannel>, Ticket),
+    Joined(Arc<SharedChannel>, QueuePlace),
 }
 
 /// The time limits of a one-way send or a flush that waits for the receiver.
@@ -64,7 +66,7 @@ pub(super) struct Patience {
 struct QueuedSender<'a> {
     shared_channel: &'a SharedChannel,
     runtime: &'a dyn Runtime,
-    ticket: Ticket,
+    place: QueuePlace,
     has_left: bool,
     has_parked: bool,
     /// Whether, at the last check, this handler could not queue its message because an earlier
@@ -86,8 +88,8 @@ enum Woken {
 impl<'a> UnacceptedMessage<'a> {
     const OWNED: &str = "an accepted message is not offered again";
 
-    pub(super) fn new(message: Message, tally: Option<&'a Arc<Tally>>) -> Self {
-        Self { message: Some(message), tally }
+    pub(super) fn new(message: Message, record: Option<&'a Arc<DeliveryRecord>>) -> Self {
+        Self { message: Some(message), record }
     }
 
     pub(super) fn message(&self) -> &Message {
@@ -113,7 +115,7 @@ impl<'a> UnacceptedMessage<'a> {
         shared_channel: &SharedChannel,
         is_peer_checked: bool,
     ) -> Option<Offer> {
-        shared_channel.with_tally(now, By::Sender, self.tally, |channel, carrier| {
+        shared_channel.with_record(now, By::Sender, self.record, |channel, carrier| {
             // Without a connection, the peer may be gone, and the caller has to find that out
             // first.
             if !takes_new_messages(carrier) && !is_peer_checked {
@@ -143,7 +145,7 @@ impl<'a> UnacceptedMessage<'a> {
         group: Group,
         must_yield: bool,
     ) -> Option<Entry> {
-        shared_channel.with_tally(now, By::Sender, self.tally, |channel, carrier| {
+        shared_channel.with_record(now, By::Sender, self.record, |channel, carrier| {
             // Leave these cases to the slow path, which dials the peer or reports the refusal.
             if !takes_new_messages(carrier) || self.objection(carrier).is_some() {
                 return None;
@@ -156,8 +158,8 @@ impl<'a> UnacceptedMessage<'a> {
                 return Some(Entry::Accepted);
             }
 
-            let ticket = channel.join(now.mono, group, self.message())?;
-            Some(Entry::Joined(shared_channel.clone(), ticket))
+            let place = channel.join(now.mono, group, self.message())?;
+            Some(Entry::Joined(shared_channel.clone(), place))
         })?
     }
 
@@ -206,11 +208,11 @@ impl Target {
         shared_channel: &SharedChannel,
         unaccepted: &mut UnacceptedMessage<'_>,
         patience: Patience,
-        joined: Option<Ticket>,
+        joined: Option<QueuePlace>,
     ) -> Result<Option<Offer>, Status> {
         let runtime = &*self.shared.node.runtime;
-        let ticket = match joined {
-            Some(ticket) => ticket,
+        let place = match joined {
+            Some(place) => place,
             None => {
                 let now = runtime.now();
                 let group = self.group();
@@ -218,7 +220,7 @@ impl Target {
                     channel.join(now.mono, group, unaccepted.message())
                 });
                 match joined {
-                    Some(Some(ticket)) => ticket,
+                    Some(Some(place)) => place,
                     // The waiting senders hold too many bytes already (`waiting_len_max`).
                     Some(None) => return Ok(Some(Offer::Full)),
                     // The shared channel has closed.
@@ -229,7 +231,7 @@ impl Target {
         let mut sender = QueuedSender {
             shared_channel,
             runtime,
-            ticket,
+            place,
             has_left: false,
             has_parked: false,
             is_behind: false,
@@ -241,7 +243,7 @@ impl Target {
         yield_now().await;
 
         // Wait until the channel has reserved capacity for this sender.
-        if !shared_channel.called.has_reached(ticket.number()) {
+        if !shared_channel.called.has_reached(place.number()) {
             // Wake the shared channel's task, which must expire the capacity reserved for earlier
             // senders.
             shared_channel.task_waker.wake();
@@ -338,7 +340,7 @@ impl QueuedSender<'_> {
                 self.runtime,
                 self.shared_channel,
                 &self.shared_channel.called,
-                self.ticket.number(),
+                self.place.number(),
             )
             .await
     }
@@ -346,9 +348,9 @@ impl QueuedSender<'_> {
     /// Waits like [`QueuedSender::wait`], but if earlier handlers were ahead in the queue, also
     /// stops once they have left it. Returns the reason for waking.
     async fn wait_as_handler(&mut self, patience: Patience) -> Woken {
-        let Self { shared_channel, runtime, ticket, .. } = *self;
+        let Self { shared_channel, runtime, place, .. } = *self;
         let mut called =
-            pin!(patience.reach(runtime, shared_channel, &shared_channel.called, ticket.number()));
+            pin!(patience.reach(runtime, shared_channel, &shared_channel.called, place.number()));
         let was_behind = std::mem::take(&mut self.is_behind);
         poll_fn(|cx| match called.as_mut().poll(cx) {
             Poll::Ready(true) => Poll::Ready(Woken::Called),
@@ -364,15 +366,15 @@ impl QueuedSender<'_> {
     fn stays_behind(&mut self, cx: &Context<'_>) -> bool {
         self.register(cx);
         let is_behind = self.shared_channel.with(self.runtime.now(), By::Sender, |channel, _| {
-            channel.park(self.ticket);
-            channel.is_behind(self.ticket)
+            channel.park(self.place);
+            channel.is_behind(self.place)
         });
         is_behind == Some(true)
     }
 
     fn register(&mut self, cx: &Context<'_>) {
         self.has_parked = true;
-        self.shared_channel.parked.insert(Some(self.ticket.number()), cx.waker());
+        self.shared_channel.parked.insert(Some(self.place.number()), cx.waker());
     }
 
     /// Leaves the wait queue and offers the message, using the capacity reserved for this sender.
@@ -397,29 +399,30 @@ impl QueuedSender<'_> {
     /// Makes one attempt of [`QueuedSender::poll_claim`], without registering a waker.
     fn claim(&mut self, unaccepted: &mut UnacceptedMessage<'_>) -> Poll<Option<Offer>> {
         let now = self.runtime.now();
-        let tally = unaccepted.tally;
-        let claimed = self.shared_channel.with_tally(now, By::Sender, tally, |channel, carrier| {
-            match (channel.standing(self.ticket), &*carrier) {
-                (Standing::Void, _) => return Poll::Ready(None),
-                (Standing::First, Carrier::Local | Carrier::Connection(_)) => {}
-                // An earlier sender of the group must go first, or there is no connection. Parking
-                // asks the channel to wake this sender when that changes.
-                _ => {
-                    channel.park(self.ticket);
-                    return Poll::Pending;
+        let record = unaccepted.record;
+        let claimed =
+            self.shared_channel.with_record(now, By::Sender, record, |channel, carrier| {
+                match (channel.standing(self.place), &*carrier) {
+                    (Standing::Void, _) => return Poll::Ready(None),
+                    (Standing::First, Carrier::Local | Carrier::Connection(_)) => {}
+                    // An earlier sender of the group must go first, or there is no connection.
+                    // Parking asks the channel to wake this sender when that changes.
+                    _ => {
+                        channel.park(self.place);
+                        return Poll::Pending;
+                    }
                 }
-            }
 
-            channel.leave(self.ticket);
-            // The connection may have changed during the wait, and with it the peer's limits.
-            if let Some(objection) = unaccepted.objection(carrier) {
-                return Poll::Ready(Some(objection));
-            }
-            channel.accept(now.mono, unaccepted.take());
-            Poll::Ready(Some(Offer::Accepted))
-        });
+                channel.leave(self.place);
+                // The connection may have changed during the wait, and with it the peer's limits.
+                if let Some(objection) = unaccepted.objection(carrier) {
+                    return Poll::Ready(Some(objection));
+                }
+                channel.accept(now.mono, unaccepted.take());
+                Poll::Ready(Some(Offer::Accepted))
+            });
 
-        // A closed channel counts like a void ticket: the sender has to start again.
+        // A closed channel counts like a void place: the sender has to start again.
         let claimed = claimed.unwrap_or(Poll::Ready(None));
         self.has_left = claimed.is_ready();
         claimed
@@ -433,12 +436,12 @@ impl QueuedSender<'_> {
     /// recently has: only one handler waits per stall.
     fn queue_stalled(&mut self, unaccepted: &mut UnacceptedMessage<'_>, has_waited: bool) -> bool {
         let now = self.runtime.now();
-        let tally = unaccepted.tally;
-        let queued = self.shared_channel.with_tally(now, By::Sender, tally, |channel, _| {
-            self.is_behind = channel.is_behind(self.ticket);
+        let record = unaccepted.record;
+        let queued = self.shared_channel.with_record(now, By::Sender, record, |channel, _| {
+            self.is_behind = channel.is_behind(self.place);
             let queues = !self.is_behind
                 && (has_waited || channel.is_stalled(now.mono))
-                && channel.standing(self.ticket) == Standing::Waiting
+                && channel.standing(self.place) == Standing::Waiting
                 && channel.may_queue(unaccepted.message());
             if queues {
                 channel.queue_stalled(now.mono, unaccepted.take());
@@ -453,10 +456,10 @@ impl Drop for QueuedSender<'_> {
     fn drop(&mut self) {
         if !self.has_left {
             self.shared_channel
-                .with(self.runtime.now(), By::Sender, |channel, _| channel.leave(self.ticket));
+                .with(self.runtime.now(), By::Sender, |channel, _| channel.leave(self.place));
         }
         if self.has_parked {
-            self.shared_channel.parked.remove(self.ticket.number());
+            self.shared_channel.parked.remove(self.place.number());
         }
     }
 }

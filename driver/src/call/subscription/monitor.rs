@@ -17,7 +17,7 @@ use chinwag_core::select::{Picks, Topology};
 use chinwag_core::time::Instant;
 
 use crate::balance::balancer::CHECK_INTERVAL;
-use crate::balance::owner_checks::{Check, Question, ROUND, Verdict};
+use crate::balance::owner_checks::{Check, OwnerVerdict, Question, ROUND};
 use crate::base::runtime::Alarm;
 use crate::base::sync::{first_of, lock};
 use crate::call::balanced::check_method;
@@ -86,10 +86,10 @@ async fn send(shared: SharedRef, check: Check) {
 
     let announced = async {
         Leaving::new(&shared.node.life, Phase::Announced).await;
-        Verdict::Unknown
+        OwnerVerdict::Unknown
     };
     let asking =
-        async { Verdict::of(&check_method(&target, service, method, Some(deadline)).await) };
+        async { OwnerVerdict::of(&check_method(&target, service, method, Some(deadline)).await) };
     let verdict = first_of(announced, asking).await;
 
     let is_news = lock(&shared.subscriptions.checks).handle_verdict(check, verdict);
@@ -118,7 +118,7 @@ impl Review<'_> {
 
         let key = open.key.as_ref()?;
         // The key stays, but the subscriber must learn that its values may be outdated.
-        if self.verdict(open, open.member) == Some(Verdict::RefusesMethod) {
+        if self.verdict(open, open.member) == Some(OwnerVerdict::RefusesMethod) {
             return Some("a condition that it needs is unmet on the key's owner".to_owned());
         }
 
@@ -159,18 +159,18 @@ impl Review<'_> {
     /// because the moves of its subscriptions would add to the load.
     fn is_passed_over(&self, open: &OpenSubscription) -> bool {
         let verdict = self.verdict(open, open.member);
-        matches!(verdict, Some(Verdict::Lacks | Verdict::Unavailable))
+        matches!(verdict, Some(OwnerVerdict::Lacks | OwnerVerdict::Unavailable))
             || self.is_silent(open.member)
     }
 
     fn would_take_call(&self, open: &OpenSubscription, rival: NodeId) -> bool {
-        matches!(self.verdict(open, rival), Some(Verdict::Takes | Verdict::RefusesMethod))
+        matches!(self.verdict(open, rival), Some(OwnerVerdict::Takes | OwnerVerdict::RefusesMethod))
             && !self.is_silent(rival)
     }
 
     /// Returns the latest verdict on the method of `open` at `member`. One from before the opening
     /// does not count, because the opening has found the owner more recently.
-    fn verdict(&self, open: &OpenSubscription, member: NodeId) -> Option<Verdict> {
+    fn verdict(&self, open: &OpenSubscription, member: NodeId) -> Option<OwnerVerdict> {
         let epoch = self.view.get(member)?.epoch;
         let question = Question { member, epoch, service: open.service, method: open.method };
         lock(&self.shared.subscriptions.checks).verdict(self.now, question, open.opened_at)

@@ -17,7 +17,7 @@ use chinwag_core::id::{Epoch, NodeId};
 use chinwag_core::rpc::{Loss, MailboxId, Trash};
 use chinwag_core::time::{Instant, Now};
 
-use super::tally::{Owners, Tally};
+use super::delivery_record::{DeliveryRecord, Owners};
 use crate::base::sync::{TaskWaker, WaitList, lock};
 use crate::base::watermark::Watermark;
 use crate::life::state::NodeState;
@@ -40,11 +40,11 @@ pub(crate) struct SharedChannel {
     /// The number below which every message has started its handler or is lost
     /// ([`Channel::settled`]). A flush awaits it.
     pub(crate) settled: Watermark,
-    /// The number of the first ticket (place in the queue of waiting senders) that may still wait
-    /// for capacity ([`Channel::called`]). Waiting senders await it.
+    /// The number of the first place in the queue of senders that may still wait for capacity
+    /// ([`Channel::called`]). Waiting senders await it.
     pub(crate) called: Watermark,
     /// The wakers of the senders that are [parked](Channel::park) until there is capacity, keyed by
-    /// ticket number.
+    /// place number.
     pub(crate) parked: WaitList,
     /// Wakes the shared channel's task.
     pub(crate) task_waker: TaskWaker,
@@ -105,17 +105,17 @@ impl SharedChannel {
         by: By,
         change: impl FnOnce(&mut Channel, &mut Carrier<'_>) -> R,
     ) -> Option<R> {
-        self.with_tally(now, by, None, change)
+        self.with_record(now, by, None, change)
     }
 
-    /// Does the same as [`with`](Self::with), and records in `tally` the messages that `change`
+    /// Does the same as [`with`](Self::with), and records in `record` the messages that `change`
     /// adds.
     #[inline]
-    pub(crate) fn with_tally<R>(
+    pub(crate) fn with_record<R>(
         &self,
         now: Now,
         by: By,
-        tally: Option<&Arc<Tally>>,
+        record: Option<&Arc<DeliveryRecord>>,
         change: impl FnOnce(&mut Channel, &mut Carrier<'_>) -> R,
     ) -> Option<R> {
         let mut state = lock(&self.state);
@@ -148,10 +148,10 @@ impl SharedChannel {
         };
         let next_number = channel.end();
         let result = change(channel, &mut carrier);
-        if let Some(tally) = tally
+        if let Some(record) = record
             && channel.end() > next_number
         {
-            owners.push(self.address.run, next_number..channel.end(), tally);
+            owners.push(self.address.run, next_number..channel.end(), record);
         }
 
         channel.pump(now, &mut carrier);
@@ -235,7 +235,7 @@ impl SharedChannel {
         let promoted = state.channel.take_promoted();
         drop(state);
 
-        promoted.into_iter().for_each(|ticket| self.parked.wake(ticket.number()));
+        promoted.into_iter().for_each(|place| self.parked.wake(place.number()));
         self.settled.advance(settled);
         self.called.advance(called);
         losses.into_iter().for_each(|lost| self.node.losses.log(now, peer, mailbox, lost));

@@ -23,7 +23,7 @@ fn a_sender_is_notified_of_room_while_the_stream_takes_nothing() {
     let link = pair.sides[0].links.find_or_dial(pair.runtime.now(), to).expect("a link");
     pair.runtime.run();
     let stream = lock(&pair.runtime.dialed).pop().expect("it was dialled");
-    let gate = stream.gate();
+    let blocker = stream.write_blocker();
     pair.sides[1].links.accept(pair.runtime.now(), Box::new(stream));
     pair.runtime.run();
 
@@ -42,7 +42,7 @@ fn a_sender_is_notified_of_room_while_the_stream_takes_nothing() {
     assert!(send(), "the first one makes the window larger");
     pair.runtime.run();
 
-    gate.close();
+    blocker.block();
     let sent = (0..20).take_while(|_| send()).count();
     assert!((1..20).contains(&sent), "{sent} wait for the socket");
     assert!(!woken.0.load(Ordering::SeqCst));

@@ -5,8 +5,8 @@
 //! readable one inside tagged enums and flattened structs. A value that plain CBOR would change is
 //! sent in the [exact] form instead, which is CBOR with tags that keep such values distinct.
 //!
-//! A *survey* counts and hashes the parts of a value that a format may change. Comparing two
-//! surveys detects a change without `PartialEq`.
+//! [`FragileParts`] counts and hashes the parts of a value that a format may change. Comparing two
+//! of them detects a change without `PartialEq`.
 
 mod exact;
 pub(crate) mod ignored;
@@ -24,7 +24,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::exact::Style;
-use super::survey::Survey;
+use super::fragile_parts::FragileParts;
 use super::{Codec, CodecError, Encoded};
 
 /// A serde type as CBOR, nested at most 256 deep. Like JSON, it sends the names of fields and
@@ -89,10 +89,10 @@ impl CborEncoding {
 
     /// Returns `plain`, or for a fragile value the result of [`choose_form`].
     fn checked(
-        sent: &Survey,
+        sent: &FragileParts,
         plain: Vec<u8>,
         exact: &ToExact<'_>,
-        arrival: fn(&[u8]) -> Result<Survey, CodecError>,
+        arrival: fn(&[u8]) -> Result<FragileParts, CodecError>,
     ) -> Result<Self, CodecError> {
         if !is_fragile(sent) {
             return Ok(Self { bytes: plain, is_read_back: false });
@@ -104,32 +104,32 @@ impl CborEncoding {
 /// A function that returns a value in the exact form. It gets the value's plain CBOR.
 type ToExact<'a> = dyn Fn(&[u8], Style) -> Result<Vec<u8>, CodecError> + 'a;
 
-/// Returns the survey of `value`, and its plain CBOR.
-fn to_plain<T: Serialize>(value: &T) -> Result<(Survey, Vec<u8>), CodecError> {
-    let sent = survey(value)?;
+/// Returns the fragile parts of `value`, and its plain CBOR.
+fn to_plain<T: Serialize>(value: &T) -> Result<(FragileParts, Vec<u8>), CodecError> {
+    let sent = fragile_parts_of(value)?;
     let plain = cbor4ii::serde::to_vec(Vec::new(), value).map_err(|why| why.to_string())?;
     Ok((sent, plain))
 }
 
-/// Decodes `bytes`, and surveys the result.
-fn arrival<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Survey, CodecError> {
-    survey(&decode::<T>(bytes)?)
+/// Decodes `bytes`, and returns the fragile parts of the result.
+fn arrival<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<FragileParts, CodecError> {
+    fragile_parts_of(&decode::<T>(bytes)?)
 }
 
-/// Returns whether the surveyed value has parts that a round trip through plain CBOR may change.
-fn is_fragile(survey: &Survey) -> bool {
-    let Survey { units, some_nones, wide_integers, bytes, odd_keys, two_forms, .. } = survey;
+/// Returns whether a round trip through plain CBOR may change any of the `fragile` parts.
+fn is_fragile(fragile: &FragileParts) -> bool {
+    let FragileParts { units, some_nones, wide_integers, bytes, odd_keys, two_forms, .. } = fragile;
     let parts = [units, some_nones, wide_integers, bytes, odd_keys, two_forms];
-    survey.is_deep || parts.iter().any(|parts| !parts.is_empty())
+    fragile.is_deep || parts.iter().any(|parts| !parts.is_empty())
 }
 
 /// Returns `value` in the first form that survives a round trip: `plain`, exact compact, or exact
-/// readable. Compares each decoded copy with `sent`, the survey of `value`.
+/// readable. Compares each decoded copy with `sent`, the fragile parts of `value`.
 fn choose_form(
-    sent: &Survey,
+    sent: &FragileParts,
     plain: Vec<u8>,
     exact: &ToExact<'_>,
-    arrival: fn(&[u8]) -> Result<Survey, CodecError>,
+    arrival: fn(&[u8]) -> Result<FragileParts, CodecError>,
 ) -> Result<Vec<u8>, CodecError> {
     // Plain CBOR comes first, because any decoder reads it, and stored values have that form.
     let plain_arrival = arrival(&plain).ok();
@@ -165,9 +165,10 @@ fn choose_form(
     }
 }
 
-/// Surveys `value`, but zeroes the counts of maps and keys, which CBOR never changes.
-fn survey<T: Serialize>(value: &T) -> Result<Survey, CodecError> {
-    Ok(Survey { keys: 0, maps: 0, ..Survey::of(value)? })
+/// Returns the fragile parts of `value`, but zeroes the counts of maps and keys, which CBOR never
+/// changes.
+fn fragile_parts_of<T: Serialize>(value: &T) -> Result<FragileParts, CodecError> {
+    Ok(FragileParts { keys: 0, maps: 0, ..FragileParts::of(value)? })
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {

@@ -5,7 +5,7 @@ use chinwag_core::__driver::excerpt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::survey::{Survey, Tally};
+use super::fragile_parts::{FragileParts, PartDigest};
 use super::{Codec, CodecError, Encoded};
 
 /// A serde type as JSON, nested at most 127 deep.
@@ -25,15 +25,15 @@ impl<T: Serialize + DeserializeOwned> Codec<T> for JsonCodec {
     const NAME: &'static str = "JSON";
 
     fn encode(value: &T) -> Result<Vec<u8>, CodecError> {
-        let sent = Survey::of(value)?;
+        let sent = FragileParts::of(value)?;
         let bytes = serde_json::to_vec(value)?;
-        if !sent.is_deep && fragile_parts(&sent).iter().all(|(parts, _)| parts.is_empty()) {
+        if !sent.is_deep && changeable_parts(&sent).iter().all(|(parts, _)| parts.is_empty()) {
             return Ok(bytes);
         }
 
         // JSON may have changed the value, so decode it here as the receiver would.
         match serde_json::from_slice::<T>(&bytes) {
-            Ok(copy) => compare(&sent, Survey::of(&copy)?).map(|()| bytes),
+            Ok(copy) => compare(&sent, FragileParts::of(&copy)?).map(|()| bytes),
             Err(_) if !sent.non_finite.is_empty() => Err(cannot_hold(&sent.non_finite, NON_FINITE)),
             Err(why) => Err(format!("its JSON cannot be read back: {}", excerpt(why)).into()),
         }
@@ -52,34 +52,35 @@ fn shortened(why: serde_json::Error) -> CodecError {
 
 const NON_FINITE: &str = "NaN or infinity";
 
-/// Returns the survey's tallies of the parts that JSON may change, each with a name for errors.
-fn fragile_parts(survey: &Survey) -> [(&Tally, &'static str); 7] {
+/// Returns the digests of the parts that JSON may change, each with a name for errors.
+fn changeable_parts(fragile: &FragileParts) -> [(&PartDigest, &'static str); 7] {
     [
-        (&survey.non_finite, NON_FINITE),
-        (&survey.some_nones, "`Some(None)`"),
-        (&survey.some_units, "`Some` of `()` or of null"),
-        (&survey.wide_integers, "the 128-bit integer"),
-        (&survey.rounded_twice, "the `f32`"),
-        (&survey.bytes, "the byte string"),
-        (&survey.odd_keys, "the keys of the map"),
+        (&fragile.non_finite, NON_FINITE),
+        (&fragile.some_nones, "`Some(None)`"),
+        (&fragile.some_units, "`Some` of `()` or of null"),
+        (&fragile.wide_integers, "the 128-bit integer"),
+        (&fragile.rounded_twice, "the `f32`"),
+        (&fragile.bytes, "the byte string"),
+        (&fragile.odd_keys, "the keys of the map"),
     ]
 }
 
-/// Compares the surveys of a value and of its decoded `copy`. Fails if JSON has changed a part.
-fn compare(sent: &Survey, mut copy: Survey) -> Result<(), CodecError> {
+/// Compares the fragile parts of a value and of its decoded `copy`. Fails if JSON has changed a
+/// part.
+fn compare(sent: &FragileParts, mut copy: FragileParts) -> Result<(), CodecError> {
     // Ignore lost map entries. JSON never drops any, so the type's own serde code has dropped them.
     // A map that is missing entirely is not ignored: a flattened `Option` becomes `None` if its
     // keys cannot be read.
     if sent.has_only_lost_entries(&copy) {
         copy.odd_keys = sent.odd_keys;
     }
-    let mut pairs = fragile_parts(sent).into_iter().zip(fragile_parts(&copy));
+    let mut pairs = changeable_parts(sent).into_iter().zip(changeable_parts(&copy));
     match pairs.find(|((sent, _), (copy, _))| !sent.is_empty() && sent != copy) {
         Some(((parts, name), _)) => Err(cannot_hold(parts, name)),
         None => Ok(()),
     }
 }
 
-fn cannot_hold(parts: &Tally, name: &str) -> CodecError {
+fn cannot_hold(parts: &PartDigest, name: &str) -> CodecError {
     format!("JSON cannot hold {name}{}", parts.location()).into()
 }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chinwag_core::__driver::rpc::Admission;
+use chinwag_core::__driver::rpc::HandlerState;
 use chinwag_core::rpc::{Code, MethodName, Priority, Shape, Status};
 use chinwag_core::time::Instant;
 
@@ -170,7 +170,7 @@ impl HandlerStarter {
                     None,
                     Priority::Normal,
                 ));
-                if limit_permit.is(Admission::Waiting) {
+                if limit_permit.is(HandlerState::Waiting) {
                     let progress = || Some(limit.decided.load(SeqCst));
                     let holder = || format!("no handler of {service} has ended (`handlers_max`)");
                     self.wait(limit_permit.decided(), progress, holder, &mut report).await;

@@ -161,7 +161,7 @@ pub fn at_rest(config: &Config, members: usize) -> u64 {
 fn bytes_a_second(world: &mut World, from: Duration, span: Duration) -> u64 {
     let mut bytes_until = |until: Duration| {
         world.run_until(SimTime::after(until)).expect("nothing is checked");
-        world.tally().datagram_bytes + world.tally().stream_bytes
+        world.counters().datagram_bytes + world.counters().stream_bytes
     };
 
     let before = bytes_until(from);

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use chinwag_core::membership::Config;
 use chinwag_sim::__internals::base::choices::{Choices, Key, Odds, Site};
-use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
+use chinwag_sim::__internals::checker::counters::EVENT_NAMES;
 use chinwag_sim::__internals::checker::{Check, Oracle, Violation};
 use cluster::Cluster;
 use serde_json::{Value, json};

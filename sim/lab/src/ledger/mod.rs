@@ -93,22 +93,22 @@ pub(crate) struct Ledger {
 
 /// The ledger's handle of an open call. Dropping it records the call as abandoned, which is also
 /// how a one-way message ends.
-pub(crate) struct Ticket {
+pub(crate) struct OpenCall {
     ledger: Ledger,
     pub(crate) id: u64,
     is_over: bool,
 }
 
 impl Ledger {
-    /// Records a new call from host `from` to host `to`, and returns its ticket.
-    pub(crate) fn begin(&self, from: HostId, to: HostId) -> Ticket {
+    /// Records a new call from host `from` to host `to`, and returns its handle.
+    pub(crate) fn begin(&self, from: HostId, to: HostId) -> OpenCall {
         let mut books = lock(&self.books);
         let id = books.entries.len() as u64;
         books.entries.insert(id, Entry { from, to, runs: 0, ended: None, status: None });
         books.open.insert(id, from);
         books.watched.begins(id);
         books.calls.begun += 1;
-        Ticket { ledger: self.clone(), id, is_over: false }
+        OpenCall { ledger: self.clone(), id, is_over: false }
     }
 
     /// Records and checks that a handler on `host` begins call `id`. The handler holds the returned
@@ -237,7 +237,7 @@ impl Books {
     }
 }
 
-impl Ticket {
+impl OpenCall {
     /// Records the call's `result`, and checks it against how often the handler ran.
     pub(crate) fn ends(mut self, result: Result<(), &Status>) {
         self.is_over = true;
@@ -272,7 +272,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for OpenCall {
     fn drop(&mut self) {
         if !self.is_over {
             let mut books = lock(&self.ledger.books);

@@ -11,7 +11,7 @@ use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::checker::views::id;
 use chinwag_sim::__internals::checker::{Check, Oracle, ensure};
 
-use super::{Books, Ledger, Ticket};
+use super::{Books, Ledger, OpenCall};
 
 /// The longest time that an undisturbed call may make no progress. It exceeds every call's timeout,
 /// and the time to send the largest bodies back and forth.
@@ -267,7 +267,7 @@ impl Books {
     }
 }
 
-impl Ticket {
+impl OpenCall {
     /// Records whether the caller polls the call. An unpolled call is exempt from the progress
     /// check.
     pub(crate) fn is_polled(&self, is_polled: bool) {

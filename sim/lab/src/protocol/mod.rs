@@ -22,8 +22,8 @@ use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::TraceHash;
 use chinwag_sim::__internals::base::trace::record::{RecordKind, Trace};
 use chinwag_sim::__internals::checker::Check;
+use chinwag_sim::__internals::checker::counters::RunCounters;
 use chinwag_sim::__internals::checker::oracles::Oracles;
-use chinwag_sim::__internals::checker::tally::Tally;
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::{FIRST_PORT, Network, SEEDS, node_at};
 
@@ -157,7 +157,7 @@ pub struct World {
     clocks: Clocks,
     machines: Machines,
     suspicions: Suspicions,
-    tally: Tally,
+    counters: RunCounters,
     /// The record of the run's events. It stays empty unless `Setup::traces` is set.
     pub trace: Trace,
     /// The number of payloads handed to the network so far. It gives each its id in the trace.
@@ -189,7 +189,7 @@ impl World {
             mutation: Mutation::new(setup.mutant),
             clocks: Clocks::new(nodes, drift_max),
             machines: Machines::new(nodes, setup.config.datagram_len_max),
-            tally: Tally::default(),
+            counters: RunCounters::default(),
             trace: Trace::new(setup.traces),
             carried: 0,
             suspicions: Suspicions::new(&setup.config, plan.forges()),
@@ -301,7 +301,7 @@ impl World {
         let host = &mut self.hosts[node];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return false };
-        self.tally.events += 1;
+        self.counters.events += 1;
         handle(machine, now);
         true
     }
@@ -387,8 +387,8 @@ impl World {
     }
 
     /// Returns the counts of events and traffic so far.
-    pub fn tally(&self) -> Tally {
-        self.tally
+    pub fn counters(&self) -> RunCounters {
+        self.counters
     }
 
     /// Starts recording every declared death, and discards earlier records.

@@ -49,7 +49,7 @@ impl World {
         let Some(machine) = &mut host.machine else { return Ok(()) };
 
         let before = if self.setup.checks { Some(machine.stats()) } else { None };
-        self.tally.events += 1;
+        self.counters.events += 1;
         match transmit.plane {
             Plane::Datagram => {
                 machine.handle_datagram(now, self.network.seen_by(node, peer.addr), bytes);
@@ -88,7 +88,7 @@ impl World {
         let before = (due_before, machine.version());
         let is_early = due_before.is_none_or(|due| due > now.mono);
         self.hash.add(self.now, 6 << 32 | u64::from(node), due_before.map_or(0, Instant::as_nanos));
-        self.tally.events += 1;
+        self.counters.events += 1;
 
         let has = |defect| self.mutation.has(node, self.now, defect);
         if is_early && has(Defect::FiresEarly) {
@@ -207,10 +207,10 @@ impl World {
         let what = 7 << 32 | u64::from(plane == Plane::Stream) << 31 | u64::from(node);
         self.hash.add(self.now, what, payload.digest);
 
-        let tally = &mut self.tally;
+        let counters = &mut self.counters;
         let (count, sum) = match plane {
-            Plane::Datagram => (&mut tally.datagrams, &mut tally.datagram_bytes),
-            Plane::Stream => (&mut tally.streams, &mut tally.stream_bytes),
+            Plane::Datagram => (&mut counters.datagrams, &mut counters.datagram_bytes),
+            Plane::Stream => (&mut counters.streams, &mut counters.stream_bytes),
         };
         *count += 1;
         *sum += payload.bytes.len() as u64;
@@ -373,7 +373,7 @@ impl World {
         let at = self.now;
         let about = self.oracles.subject(event);
         self.oracles.note_event(at, node, event);
-        self.tally.count(event);
+        self.counters.count(event);
 
         match event.member() {
             Some(member) => self.hash.add_view(at, node, member),

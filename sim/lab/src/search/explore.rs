@@ -12,7 +12,7 @@ use chinwag_sim::__internals::base::pool::{self, lock};
 use chinwag_sim::__internals::base::repeat::{Twice, causes};
 use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::digest;
-use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
+use chinwag_sim::__internals::checker::counters::EVENT_NAMES;
 use chinwag_sim::__internals::checker::{Oracle, Violation};
 use chinwag_sim::__internals::fault::FAMILIES;
 use chinwag_sim::__internals::fault::swarm::odd_families;
@@ -97,14 +97,14 @@ fn compare(one: RunOutcome, other: RunOutcome) -> RunOutcome {
     let detail = format!("two runs of this seed were not the same. {}", causes());
     let violation = Violation { oracle: Oracle::Determinism, detail };
     let failure =
-        Failure { violation, at: SimTime::after(one.virtual_time), event: one.tally.events };
+        Failure { violation, at: SimTime::after(one.virtual_time), event: one.counters.events };
     RunOutcome { failure: Some(failure), ..one }
 }
 
 impl Search {
     fn add(&mut self, seed: u64, outcome: RunOutcome) {
         self.seeds += 1;
-        self.events += outcome.tally.events;
+        self.events += outcome.counters.events;
 
         // A sum does not depend on the order in which the threads finish their runs.
         let of_trace = digest(outcome.hash.to_string().as_bytes());
@@ -114,7 +114,7 @@ impl Search {
             *self.applied.entry(family).or_default() += count;
             *self.applied_seeds.entry(family).or_default() += 1;
         }
-        for (name, count) in EVENT_NAMES.iter().zip(outcome.tally.emitted) {
+        for (name, count) in EVENT_NAMES.iter().zip(outcome.counters.emitted) {
             *self.emitted.entry(name).or_default() += count;
         }
 

@@ -12,9 +12,9 @@ use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::TraceHash;
 use chinwag_sim::__internals::base::trace::record::{Record, Trace};
+use chinwag_sim::__internals::checker::counters::{EVENT_NAMES, RunCounters};
 use chinwag_sim::__internals::checker::deaths::{Detection, converges_within};
 use chinwag_sim::__internals::checker::oracles::Oracles;
-use chinwag_sim::__internals::checker::tally::{EVENT_NAMES, Tally};
 use chinwag_sim::__internals::checker::{Check, Oracle, Violation, ensure};
 use chinwag_sim::__internals::fault::{Plan, swarm};
 use serde::{Deserialize, Serialize};
@@ -140,7 +140,7 @@ pub struct RunOutcome {
     /// phase was completed.
     pub healed: Option<Duration>,
     /// The counters of the run.
-    pub tally: Tally,
+    pub counters: RunCounters,
     /// The detection times of each crash.
     pub detections: Vec<Detection>,
     /// The number of suspicions of running members, counted once per suspecting node.
@@ -219,7 +219,7 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     let mut ended = drive(scenario, &mut world, outcome);
 
     let healed_at = world.now();
-    let healed_tally = world.tally();
+    let healed_counters = world.counters();
     let crashes = world.oracles().deaths.detections().count();
 
     let Scenario { config, seed, .. } = scenario;
@@ -228,7 +228,7 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     }
 
     outcome.hash = world.hash();
-    outcome.tally = world.tally();
+    outcome.counters = world.counters();
     outcome.applied = world.network.applied_by_family();
     outcome.tape = world.choices.take_tape();
     outcome.conclude(std::mem::take(&mut world.trace), &mut world, ended);
@@ -237,7 +237,7 @@ fn run_protocol(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut Ru
     // the results, unless the run has failed.
     if outcome.failure.is_none() {
         outcome.virtual_time = healed_at.elapsed();
-        outcome.tally = healed_tally;
+        outcome.counters = healed_counters;
         outcome.detections.truncate(crashes);
         outcome.trace.retain(|record| record.at <= healed_at);
     }
@@ -251,7 +251,7 @@ fn drive(scenario: &Scenario, world: &mut World, outcome: &mut RunOutcome) -> Ch
         return Ok(());
     }
 
-    let has_joined = *nodes <= 1 || world.tally().emitted[0] > 0;
+    let has_joined = *nodes <= 1 || world.counters().emitted[0] > 0;
     ensure(has_joined, Oracle::Vacuity, || "nobody ever joined".into())?;
 
     // A run without faults must have converged by now, if it has lasted long enough.
@@ -271,7 +271,7 @@ impl RunOutcome {
     /// `ended` is the run's result.
     fn conclude(&mut self, mut trace: Trace, cluster: &mut impl Simulation, ended: Check) {
         let at = cluster.now();
-        let event = self.tally.events;
+        let event = self.counters.events;
         if let Err(violation) = ended {
             trace.record(at, None, || violation.record());
             self.failure = Some(Failure { violation, at, event });
@@ -297,7 +297,7 @@ impl RunOutcome {
 
         let emitted = EVENT_NAMES
             .iter()
-            .zip(self.tally.emitted)
+            .zip(self.counters.emitted)
             .map(|(name, count)| ((*name).to_owned(), json!(count)))
             .collect::<Value>();
         let percentiles = |pick: fn(&Detection) -> Option<Duration>| {
@@ -312,8 +312,8 @@ impl RunOutcome {
             "nodes": scenario.nodes,
             "virtual_s": round(virtual_s),
             "wall_s": round(wall_s),
-            "events": self.tally.events,
-            "events_per_s": per(self.tally.events, wall_s),
+            "events": self.counters.events,
+            "events_per_s": per(self.counters.events, wall_s),
             "node_seconds_per_s": if wall_s > 0.0 { round(node_seconds / wall_s) } else { 0.0 },
             "trace_hash": self.hash.to_string(),
             "converged_s": self.converged.map(|at| round(at.as_secs_f64())),
@@ -324,9 +324,9 @@ impl RunOutcome {
             "false_suspicions": self.false_suspicions,
             "false_deaths": self.false_deaths,
             "flaps": self.flaps,
-            "datagrams_per_node_s": per(self.tally.datagrams, node_seconds),
+            "datagrams_per_node_s": per(self.counters.datagrams, node_seconds),
             "bytes_per_node_s":
-                per(self.tally.datagram_bytes + self.tally.stream_bytes, node_seconds),
+                per(self.counters.datagram_bytes + self.counters.stream_bytes, node_seconds),
             "events_emitted": emitted,
             "calls": self.calls,
             "faults": self.applied,
@@ -387,7 +387,7 @@ mod tests {
             assert_eq!(keys, ["p50", "p99"], "{name}");
         }
         let traced = run(&Scenario { traces: true, ..scenario });
-        assert_eq!((traced.hash, traced.tally), (outcome.hash, outcome.tally));
+        assert_eq!((traced.hash, traced.counters), (outcome.hash, outcome.counters));
         assert!(outcome.trace.is_empty() && traced.trace.len() > 100);
     }
 }

@@ -26,7 +26,7 @@ use futures_util::future::poll_immediate;
 use self::oddities::WorkloadState;
 use self::streams::{Chat, Download, Upload, unless_after};
 use crate::checker::mutant::{Defect, Mutant, Mutation};
-use crate::ledger::{Ledger, Ticket};
+use crate::ledger::{Ledger, OpenCall};
 
 /// The number of open call tasks at which a node starts no more. More would only queue up.
 const OPEN_MAX: usize = 24;
@@ -419,19 +419,19 @@ impl User {
     }
 
     fn one_way(&self, node: &Node, to: HostId, len: usize) {
-        let ticket = self.ledger.begin(self.host, to);
-        let ask = self.question(node, &ticket, CallPlan::new(Manner::Later, len, PATIENCE));
+        let open_call = self.ledger.begin(self.host, to);
+        let ask = self.question(node, &open_call, CallPlan::new(Manner::Later, len, PATIENCE));
         match node.client::<Work>(id(to)).one_way(&ask) {
-            Ok(()) => drop(ticket),
-            Err(status) => ticket.ends(Err(&status)),
+            Ok(()) => drop(open_call),
+            Err(status) => open_call.ends(Err(&status)),
         }
     }
 
-    fn question(&self, node: &Node, ticket: &Ticket, how: CallPlan) -> Ask {
-        let byte = u8::try_from(ticket.id % 251).unwrap_or(0);
+    fn question(&self, node: &Node, open_call: &OpenCall, how: CallPlan) -> Ask {
+        let byte = u8::try_from(open_call.id % 251).unwrap_or(0);
         let early = if self.has(Defect::AsksFromTomorrow) { TOMORROW } else { 0 };
         Ask {
-            id: ticket.id,
+            id: open_call.id,
             stamp: node.clock().now().get() + early,
             manner: how.manner as u8,
             depth: how.depth,
@@ -448,8 +448,8 @@ impl User {
         to: HostId,
         how: CallPlan,
     ) -> Result<(), Status> {
-        let ticket = self.ledger.begin(self.host, to);
-        let ask = self.question(node, &ticket, how);
+        let open_call = self.ledger.begin(self.host, to);
+        let ask = self.question(node, &open_call, how);
         let begun = node.now().mono;
         let pauses = self.pauses_so_far();
         let client = match how.patience {
@@ -462,9 +462,9 @@ impl User {
         if at_once.is_none()
             && let Some(time) = how.unpolled
         {
-            ticket.is_polled(false);
+            open_call.is_polled(false);
             node.sleep(time).await;
-            ticket.is_polled(true);
+            open_call.is_polled(true);
         }
         let result = if let Some(result) = at_once { result } else { call.await };
 
@@ -473,7 +473,7 @@ impl User {
             && how.unpolled.is_none()
         {
             let was_paused = self.pauses_so_far() != pauses;
-            ticket.is_in_time(node.now().mono, begun + patience, was_paused);
+            open_call.is_in_time(node.now().mono, begun + patience, was_paused);
         }
 
         if let Ok(answer) = &result {
@@ -484,15 +484,15 @@ impl User {
             let ago = held + self.stalled_for();
             self.ledger.note(is_after(node, heard, "an answer", ago));
 
-            let is_ours = answer.id.to_native() == ticket.id && answer.pad.as_slice() == ask.pad;
+            let is_ours = answer.id.to_native() == open_call.id && answer.pad.as_slice() == ask.pad;
             self.ledger.note(ensure(is_ours, Oracle::RpcAnswer, || {
-                let call = ticket.id;
+                let call = open_call.id;
                 let len = answer.pad.len();
                 format!("call {call} is answered with {} and {len} bytes", answer.id)
             }));
         }
 
-        ticket.ends(result.as_ref().map(drop));
+        open_call.ends(result.as_ref().map(drop));
         result.map(drop)
     }
 

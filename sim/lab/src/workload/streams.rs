@@ -290,8 +290,8 @@ impl User {
         M: Method<Request = Talk, Reply = StreamReply> + Streaming<In: Piece, Out: Piece>,
         Work: StreamHandler<M>,
     {
-        let ticket = self.ledger.begin(self.host, to);
-        let talk = Talk { id: ticket.id, stamp: node.clock().now().get(), ..talk };
+        let open_call = self.ledger.begin(self.host, to);
+        let talk = Talk { id: open_call.id, stamp: node.clock().now().get(), ..talk };
         let deadline = patience.map(|patience| node.now().mono + patience);
         let pauses = self.pauses_so_far();
 
@@ -306,9 +306,9 @@ impl User {
             // A slow reader still reads buffered chunks after the call has ended, so allow for
             // that.
             let was_paused = self.pauses_so_far() != pauses;
-            ticket.is_in_time(node.now().mono, deadline + talk.own_pace(), was_paused);
+            open_call.is_in_time(node.now().mono, deadline + talk.own_pace(), was_paused);
         }
-        ticket.ends(result.as_ref().map(drop));
+        open_call.ends(result.as_ref().map(drop));
     }
 
     /// Opens the call, sends and reads its chunks at the same time, and checks its answer.

@@ -20,16 +20,16 @@ use crate::base::host::HostId;
 const LAST_SLEEPS_MAX: usize = 2_000;
 
 thread_local! {
-    static TURN: RefCell<Option<Turn>> = const { RefCell::new(None) };
+    static TURN: RefCell<Option<ThreadTurn>> = const { RefCell::new(None) };
 }
 
 /// A thread's right to work. Its lender waits until it is dropped.
 #[derive(Debug)]
-pub struct Turn {
+pub struct ThreadTurn {
     _lender: mpsc::Sender<!>,
 }
 
-impl Turn {
+impl ThreadTurn {
     /// Passes a turn to another thread with `give`, and waits for its end. Returns `false` if that
     /// takes more real time than `timeout`.
     pub fn lend(timeout: Duration, give: impl FnOnce(Self)) -> bool {
@@ -64,7 +64,7 @@ pub(super) struct Sleeper {
     /// The clocks of its host when the sleep began.
     began: Now,
     time: Duration,
-    resume: mpsc::Sender<Turn>,
+    resume: mpsc::Sender<ThreadTurn>,
 }
 
 impl Sleeper {
@@ -73,14 +73,14 @@ impl Sleeper {
     }
 
     fn wake(self, timeout: Duration) -> bool {
-        Turn::lend(timeout, |turn| _ = self.resume.send(turn))
+        ThreadTurn::lend(timeout, |turn| _ = self.resume.send(turn))
     }
 }
 
 /// Sleeps for `time`. A job's thread waits for virtual time. Any other thread cannot, and only
 /// moves its host's clocks ahead.
 pub fn sleep(time: Duration) {
-    if time.is_zero() || !Turn::is_held() {
+    if time.is_zero() || !ThreadTurn::is_held() {
         System::with(|system| system.sleep(time));
         return;
     }

@@ -52,7 +52,7 @@ impl StoryRun<'_> {
     }
 
     fn draw_plan(&mut self, chaos: &Chaos) -> Result<Vec<Scheduled>, Violation> {
-        let hosts = self.cluster.survey().hosts_for(chaos);
+        let hosts = self.cluster.inspector().hosts_for(chaos);
         for host in chaos.exempt.iter().copied().map(HostId::new) {
             ensure(host.index() < hosts.count, Oracle::Test, || {
                 format!("`Chaos::exempt`: {}", no_host(host, hosts.count))

@@ -41,7 +41,7 @@ impl StoryRun<'_> {
     pub(super) fn carry_out_orders(&mut self) -> Check {
         if let Some(host) = self.world.orders(|orders| orders.stuck_start.take()) {
             return Err(
-                self.stuck(&self.cluster.survey().describe_stuck_start(host, STARTS_WITHIN))
+                self.stuck(&self.cluster.inspector().describe_stuck_start(host, STARTS_WITHIN))
             );
         }
 
@@ -111,14 +111,14 @@ impl StoryRun<'_> {
     /// Looks again for the obstacles of the starts for which the story waits.
     fn update_obstacles(&mut self) {
         for host in self.world.orders(|orders| std::mem::take(&mut orders.awaited_starts)) {
-            let obstacle = self.cluster.survey().obstacle(host);
+            let obstacle = self.cluster.inspector().obstacle(host);
             self.world.orders(|orders| orders.obstacles.insert(host, obstacle));
         }
     }
 
     /// Checks whether the cluster has converged, and leaves the result for the story.
     fn update_convergence(&mut self) {
-        let look = match self.cluster.survey().unconverged() {
+        let look = match self.cluster.inspector().unconverged() {
             Some(reason) => Convergence::Wrong(reason),
             None if self.world.tolerates(Finding::CrashLoop) => Convergence::Converged,
             None if self.cluster.judge().may_be_in_crash_loop() => Convergence::Unproven,

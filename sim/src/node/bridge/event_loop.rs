@@ -18,7 +18,7 @@ use super::BLOCKS_MAX;
 use crate::base::host::HostId;
 use crate::base::panics::{self, Panic};
 use crate::base::pool::{isolated, lock};
-use crate::base::system::jobs::{self, Turn};
+use crate::base::system::jobs::{self, ThreadTurn};
 use crate::base::time::SimTime;
 use crate::base::{exits, system};
 use crate::node::observer::Scope;
@@ -34,7 +34,7 @@ pub(crate) struct EventLoop {
     /// The reading of the host's monotonic clock to which tokio's clock has been moved.
     now: Instant,
     /// The sender of turns to new blocking threads, each with the scope of its jobs.
-    turns: mpsc::Sender<(Turn, Option<Scope>)>,
+    turns: mpsc::Sender<(ThreadTurn, Option<Scope>)>,
     /// The sender whose drop ends the *anchor*, a blocking job that only waits. While any job runs,
     /// tokio does not skip to its next timer.
     _anchor: mpsc::Sender<()>,
@@ -71,10 +71,10 @@ impl EventLoop {
 
         let (anchor, ended) = mpsc::channel();
         runtime.handle().spawn_blocking(move || {
-            Turn::end();
+            ThreadTurn::end();
             _ = ended.recv();
         });
-        Turn::lend(Duration::MAX, |turn| _ = turns.send((turn, None)));
+        ThreadTurn::lend(Duration::MAX, |turn| _ = turns.send((turn, None)));
 
         Self {
             metrics: runtime.handle().metrics(),
@@ -91,14 +91,14 @@ impl EventLoop {
 
     /// Makes each blocking thread wait for a turn when it starts, and returns the sender of those.
     /// No thread stays idle, because tokio would give it the next job without a turn.
-    fn set_thread_hooks(builder: &mut Builder) -> mpsc::Sender<(Turn, Option<Scope>)> {
+    fn set_thread_hooks(builder: &mut Builder) -> mpsc::Sender<(ThreadTurn, Option<Scope>)> {
         let set_quietness = panics::inherit_quietness();
         let set_system = system::inherit();
         let forbid_exits = exits::inherit();
-        let (sender, turns) = mpsc::channel::<(Turn, Option<Scope>)>();
+        let (sender, turns) = mpsc::channel::<(ThreadTurn, Option<Scope>)>();
         let turns = Mutex::new(turns);
 
-        builder.thread_keep_alive(Duration::ZERO).on_thread_stop(Turn::end);
+        builder.thread_keep_alive(Duration::ZERO).on_thread_stop(ThreadTurn::end);
         builder.on_thread_start(move || {
             set_quietness();
             forbid_exits();
@@ -228,7 +228,7 @@ impl EventLoop {
         if self.has_due_sleeper() {
             return jobs::wake_next(timeout);
         }
-        Turn::lend(timeout, |turn| _ = self.turns.send((turn, Scope::current())))
+        ThreadTurn::lend(timeout, |turn| _ = self.turns.send((turn, Scope::current())))
     }
 
     fn has_due_sleeper(&self) -> bool {

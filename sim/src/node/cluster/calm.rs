@@ -13,7 +13,7 @@ use crate::base::time::SimTime;
 use crate::base::trace::TraceHash;
 use crate::base::trace::record::Trace;
 use crate::checker::Check;
-use crate::checker::tally::Tally;
+use crate::checker::counters::RunCounters;
 use crate::network::{AddressBook, FIRST_PORT};
 
 /// All that a cluster has recorded of its run.
@@ -21,7 +21,7 @@ pub struct Recording {
     /// The hash of the run's steps.
     pub hash: TraceHash,
     /// The counts of membership events.
-    pub tally: Tally,
+    pub counters: RunCounters,
     /// The number of times that each family of faults has taken effect.
     pub applied: BTreeMap<&'static str, u64>,
     /// The random choices, if the run has recorded them.
@@ -69,7 +69,7 @@ impl Cluster {
 
     /// Returns why the views of the healthy nodes are still wrong, or `None` if they are correct.
     pub fn unconverged(&self) -> Option<String> {
-        self.survey().unconverged()
+        self.inspector().unconverged()
     }
 
     /// Drops the cluster's handles of all nodes, impostors included. The nodes do not leave first.
@@ -89,7 +89,7 @@ impl Cluster {
     pub fn take_recording(&mut self) -> Recording {
         self.engine.with(|state| Recording {
             hash: state.env.recorder.hash,
-            tally: state.env.recorder.tally,
+            counters: state.env.recorder.counters,
             applied: state.env.network.applied_by_family(),
             tape: state.env.random.choices.take_tape(),
             trace: std::mem::take(&mut state.env.recorder.trace),

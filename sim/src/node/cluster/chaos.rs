@@ -39,17 +39,17 @@ impl Cluster {
     /// Returns whether the `action` of fault `number` is possible on `host` now. If it is not, the
     /// fault is postponed or dropped.
     fn admit_on(&mut self, host: HostId, number: usize, action: Action) -> bool {
-        let survey = self.survey();
+        let inspector = self.inspector();
         let is_possible = match action {
             _ if !self.processes.is_in_service(host) => false,
-            Action::RestartInTurn { before } if survey.is_restart_under_way() => {
+            Action::RestartInTurn { before } if inspector.is_restart_under_way() => {
                 if self.faults.postpone(number, before) {
                     self.reschedule(number);
                 }
                 return false;
             }
-            Action::RestartInTurn { .. } => survey.runs(host) && !survey.is_ending(host),
-            Action::Loss { spare } => survey.is_free(spare),
+            Action::RestartInTurn { .. } => inspector.runs(host) && !inspector.is_ending(host),
+            Action::Loss { spare } => inspector.is_free(spare),
             Action::DamageByte { place } => self.damage_byte(host, place),
             _ => true,
         };
@@ -142,7 +142,7 @@ impl Cluster {
     /// Arms a power cut of chaos that waits for a write of `host`, if there is one. A node that
     /// the world builds cannot crash in its start, so its cuts are disarmed until it runs.
     pub(super) fn arm_power_cut(&self, host: HostId) {
-        let can_crash = self.processes.are_programs() || self.survey().runs(host);
+        let can_crash = self.processes.are_programs() || self.inspector().runs(host);
         let due = self.faults.power_cuts_awaiting_write.iter().copied();
 
         for number in due.filter(|number| self.faults.of_chaos(*number).is_some()) {

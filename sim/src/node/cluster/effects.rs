@@ -42,7 +42,7 @@ impl Cluster {
         self.record(|| format!("begins: {}", describe(&scheduled)));
         self.oracles.deaths.fault(&scheduled.timed, self.faults.plan.is_mild());
 
-        let is_up = fault.host().is_some_and(|host| self.survey().runs(host));
+        let is_up = fault.host().is_some_and(|host| self.inspector().runs(host));
         self.engine.with(|state| {
             state.env.record(fault.host(), || fault.record(number));
             state.begin_fault(number, fault);

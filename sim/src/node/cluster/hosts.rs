@@ -70,7 +70,7 @@ impl Cluster {
 
     /// Kills all that runs on `host`, by a fault of the plan that ends at once.
     fn kill_for_restart(&mut self, host: HostId) {
-        if self.survey().runs(host) || self.engine.uses_tokio() {
+        if self.inspector().runs(host) || self.engine.uses_tokio() {
             let now = self.engine.now();
             let kill = Scheduled::of_host(now, now, host.get(), HostFault::Kill);
             let number = self.add_fault(kill, Source::Given);
@@ -132,7 +132,7 @@ impl Cluster {
             HostFault::LosesPacketsOver(len) => {
                 self.engine.with(|state| state.env.network.limit_packets(number, host, len));
             }
-            HostFault::PowerOffInWrite if self.survey().runs(host) => {
+            HostFault::PowerOffInWrite if self.inspector().runs(host) => {
                 self.faults.power_cuts_awaiting_write.insert(number);
                 self.engine.with(|state| {
                     state.disks.of(host).arm_power_cut(&mut state.env, number);

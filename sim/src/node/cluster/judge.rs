@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::crash_loop::EXCUSED_FOR;
+use super::inspector::Inspector;
 use super::supervised::Exit;
-use super::survey::Survey;
 use crate::base::host::HostId;
 use crate::base::time::SimTime;
 use crate::checker::finding::Finding;
@@ -20,7 +20,7 @@ const EXPECTED_ERRORS_ADVICE: &str =
 
 /// The checks of a cluster's programs. They change nothing.
 #[derive(Clone, Copy)]
-pub(crate) struct Judge<'a>(pub(super) Survey<'a>);
+pub(crate) struct Judge<'a>(pub(super) Inspector<'a>);
 
 impl Judge<'_> {
     pub(crate) fn fail_unless_tolerated(self, finding: Finding, detail: &str) -> Check {
@@ -50,7 +50,7 @@ impl Judge<'_> {
     /// Fails if a program still cannot start well after `calm`. It is for the end of a story, which
     /// may not have waited for convergence.
     pub(crate) fn check_starts(self) -> Check {
-        let Survey { faults, processes, .. } = self.0;
+        let Inspector { faults, processes, .. } = self.0;
         let Some(calm_at) = faults.calm_at else { return Ok(()) };
         if !faults.is_faultless_since(calm_at) {
             return Ok(());
@@ -72,7 +72,7 @@ impl Judge<'_> {
 
     /// Returns whether it is too early to tell if a program will fail again.
     pub(crate) fn may_be_in_crash_loop(self) -> bool {
-        let Survey { engine, processes, .. } = self.0;
+        let Inspector { engine, processes, .. } = self.0;
         let now = engine.now();
         processes.hosts().any(|host| processes[host].supervised.failures.may_recur(now))
     }
@@ -80,7 +80,7 @@ impl Judge<'_> {
     /// Checks at the end of a story that no program keeps failing after `calm`. A story that has
     /// never disturbed its hosts needs no `calm`.
     pub(crate) fn check_crash_loops(self) -> Check {
-        let Survey { engine, faults, processes, .. } = self.0;
+        let Inspector { engine, faults, processes, .. } = self.0;
         let (calm_at, when, advice) = match (faults.calm_at, self.undisturbed_since()) {
             (Some(at), _) => (at, "after `calm`", ""),
             (None, Some(since)) => (since, "without any fault", EXPECTED_ERRORS_ADVICE),
@@ -109,7 +109,7 @@ impl Judge<'_> {
     /// Returns the time at which the last host has first become ready, unless the story has ever
     /// disturbed its hosts. Until then, a program may fail because it needs a peer.
     fn undisturbed_since(self) -> Option<SimTime> {
-        let Survey { engine, faults, processes, .. } = self.0;
+        let Inspector { engine, faults, processes, .. } = self.0;
         if faults.is_disturbed {
             return None;
         }
@@ -125,7 +125,7 @@ impl Judge<'_> {
     /// Returns whether the cluster is healthy, and no earlier fault has left the process of `host`
     /// a broken file or connection. Call it when the process is asked to terminate.
     pub(super) fn is_fit_for_shutdown(self, host: HostId) -> bool {
-        let Survey { engine, faults, processes, .. } = self.0;
+        let Inspector { engine, faults, processes, .. } = self.0;
         let is_harmed = engine
             .with(|state| state.disks.of(host).has_failed || state.tcp.holds_broken_stream(host));
 
@@ -138,7 +138,7 @@ impl Judge<'_> {
     /// Judges a shutdown that was asked of a fit process `at` that time, and has failed. `how` is a
     /// phrase such as `exits with the error: no database`.
     pub(super) fn check_failed_shutdown(self, host: HostId, at: SimTime, how: &str) -> Check {
-        let Survey { faults, processes, .. } = self.0;
+        let Inspector { faults, processes, .. } = self.0;
         let mut peers = processes.in_service().filter(|peer| *peer != host);
         let peers_have_run = peers.all(|peer| self.has_run_steadily(peer, at));
         if !peers_have_run || !faults.is_faultless_since(at - FAULT_EXCUSES_FOR) {

@@ -64,7 +64,7 @@ impl Cluster {
             return false;
         }
         // A program may work on after its node.
-        if self.processes.are_programs() && self.survey().runs(host) {
+        if self.processes.are_programs() && self.inspector().runs(host) {
             return false;
         }
         site.process.is_none() && !site.is_starting && !self.setup.absent.contains(&host)
@@ -158,7 +158,7 @@ impl Cluster {
             HostFault::Kill => Power::Stays,
             _ => Power::Fails,
         });
-        if !self.survey().runs(host) {
+        if !self.inspector().runs(host) {
             let site = &self.processes[host];
             if !site.is_starting && site.impostor.is_none() {
                 self.crash_without_node(host, number, named_power.unwrap_or(Power::Stays));
@@ -172,7 +172,7 @@ impl Cluster {
         if self.faults.is_drawn(number) {
             self.engine.with(|state| state.disks.of(host).save_blocking_syncs(state.env.now));
         }
-        let down_until_end_of = self.survey().outlasting_leave(host, number).unwrap_or(number);
+        let down_until_end_of = self.inspector().outlasting_leave(host, number).unwrap_or(number);
         self.kill(host, power);
 
         let site = &mut self.processes[host];

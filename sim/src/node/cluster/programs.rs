@@ -21,7 +21,7 @@ impl Cluster {
 
     /// Ends the program on `host`, if one runs. It has no node that could shut down first.
     pub(super) fn end_program(&mut self, host: HostId) {
-        if self.survey().runs(host) {
+        if self.inspector().runs(host) {
             self.exit(host);
             self.processes[host].is_starting = false;
             self.engine.trace(host, || RecordKind::Stop { why: "shut down".into() });
@@ -33,7 +33,7 @@ impl Cluster {
         let members = std::mem::take(&mut self.engine.inner().state().programs.started_members);
         for member in members {
             // The power may have failed during that poll.
-            if self.survey().runs(host) {
+            if self.inspector().runs(host) {
                 self.take_started_member(host, member)?;
             }
         }

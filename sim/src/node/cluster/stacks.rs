@@ -14,7 +14,7 @@ impl Cluster {
         let reports = std::mem::take(&mut self.engine.inner().state().programs.stack_reports);
         for report in reports {
             // The power may have failed during that poll.
-            if self.survey().runs(host) {
+            if self.inspector().runs(host) {
                 self.take_stack_report(host, report)?;
             }
         }

@@ -26,7 +26,7 @@ struct Ending<'a> {
 impl Cluster {
     /// Asks the running process of `host` to terminate, for the leave with this `number`.
     pub(super) fn terminate(&mut self, host: HostId, number: usize, supervisor: Supervisor) {
-        let fault = self.survey().outlasting_leave(host, number).unwrap_or(number);
+        let fault = self.inspector().outlasting_leave(host, number).unwrap_or(number);
         if let Some(earlier) = &mut self.processes[host].supervised.termination {
             earlier.fault = fault;
             return;

@@ -43,7 +43,7 @@ impl Cluster {
     fn leave(&mut self, host: HostId, number: usize) {
         self.faults.calm_at = None;
 
-        if !self.survey().runs(host) {
+        if !self.inspector().runs(host) {
             self.keep_down(host, number);
         } else if let Some(supervisor) = self.processes.supervisor() {
             self.terminate(host, number, supervisor);

@@ -87,7 +87,7 @@ impl Watcher<'_> {
         let about = self.oracles.subject(event);
         self.engine.with(|state| {
             let recorder = &mut state.env.recorder;
-            recorder.tally.count(event);
+            recorder.counters.count(event);
             if let Some(member) = event.member() {
                 recorder.hash.add_view(now, host, member);
             }

@@ -8,14 +8,15 @@ use cbor4ii::core::utils::{IoWriter, SliceReader};
 
 use super::exact::{END, LIST, MAP, Style};
 use crate::message::codec::CodecError;
-use crate::message::codec::survey::Survey;
+use crate::message::codec::fragile_parts::FragileParts;
 
 /// The first byte of a text in chunks. Only plain CBOR has those, for a value that serde displays.
 const CHUNKED_TEXT: u8 = 0x7f;
 
-/// Returns whether `plain` has all that the exact form needs of the value whose survey is `sent`.
-pub(super) fn is_possible(sent: &Survey, plain: &[u8]) -> bool {
-    let Survey { units, some_nones, wide_integers, two_forms, .. } = sent;
+/// Returns whether `plain` has all that the exact form needs of a value with the fragile parts
+/// `sent`.
+pub(super) fn is_possible(sent: &FragileParts, plain: &[u8]) -> bool {
+    let FragileParts { units, some_nones, wide_integers, two_forms, .. } = sent;
     let lossy = [units, some_nones, wide_integers, two_forms];
 
     // A type that announces a wrong length for a list or map has no valid plain CBOR.

@@ -41,9 +41,9 @@ pub(super) fn run(scenario: &Scenario, choices: Box<dyn Choices>, outcome: &mut 
     let ended = run.drive(scenario, outcome);
     run.user.shared.clear();
 
-    let Recording { hash, tally, applied, tape, trace } = run.cluster.take_recording();
+    let Recording { hash, counters, applied, tape, trace } = run.cluster.take_recording();
     outcome.hash = hash;
-    outcome.tally = tally;
+    outcome.counters = counters;
     outcome.applied = applied;
     outcome.tape = tape;
     outcome.calls = Some(run.user.ledger.calls());

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::rpc::channel::{
-    Arrival, Carrier, Channel, Group, Intake, Label, Message, Records, Standing, Ticket,
+    Arrival, Carrier, Channel, Group, Intake, Label, Message, QueuePlace, Records, Standing,
 };
 use chinwag_core::rpc::{Config, Connection, Fingerprint, Headers, MailboxId, MethodName};
 use chinwag_core::time::{Instant, Now};
@@ -24,7 +24,7 @@ pub(super) struct ChannelSender {
     /// wake-up leaves the channel stuck.
     is_task_woken: bool,
     /// The waiting senders, oldest first, each with the `len` and `is_dropped` of its message.
-    waiting: VecDeque<(Ticket, usize, bool)>,
+    waiting: VecDeque<(QueuePlace, usize, bool)>,
     has_lost: bool,
 }
 
@@ -51,26 +51,26 @@ impl ChannelSender {
         if self.channel.has_room(GROUP, &message, &mut self.carrier(machine)) {
             self.channel.accept(now.mono, message);
         } else {
-            let ticket = self.channel.join(now.mono, GROUP, &message).expect("few senders wait");
-            self.waiting.push_back((ticket, len, is_dropped));
+            let place = self.channel.join(now.mono, GROUP, &message).expect("few senders wait");
+            self.waiting.push_back((place, len, is_dropped));
         }
         self.pump(now, machine);
     }
 
     /// Returns whether the wait of the oldest waiting sender is over.
     pub(super) fn can_resume(&self) -> bool {
-        self.waiting.front().is_some_and(|(ticket, ..)| self.channel.called() >= ticket.number())
+        self.waiting.front().is_some_and(|(place, ..)| self.channel.called() >= place.number())
     }
 
     /// Lets the oldest waiting sender use its reserved capacity, or retry if that has expired.
     pub(super) fn resume(&mut self, now: Now, machine: &mut Connection) {
-        let Some((ticket, len, is_dropped)) = self.waiting.pop_front() else { return };
-        if self.channel.standing(ticket) == Standing::Void {
+        let Some((place, len, is_dropped)) = self.waiting.pop_front() else { return };
+        if self.channel.standing(place) == Standing::Void {
             self.send(now, machine, len, is_dropped);
             return;
         }
 
-        self.channel.leave(ticket);
+        self.channel.leave(place);
         self.channel.accept(now.mono, self.next_message(len, is_dropped));
         self.pump(now, machine);
     }

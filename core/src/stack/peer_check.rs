@@ -1,4 +1,4 @@
-//! [`Admission`]: keeps back the events of a connection until its peer is known to be the right
+//! [`PeerCheck`]: keeps back the events of a connection until its peer is known to be the right
 //! node (`docs/protocol.md` §4.9.5, §5.14.3).
 //!
 //! One read can bring a hello and any frames after it. So the connection may already have events
@@ -11,7 +11,7 @@ use crate::rpc::{CloseReason, Code, Connection, Event, PeerHello, Status};
 use crate::time::Instant;
 
 #[derive(Debug, Default)]
-pub(super) struct Admission {
+pub(super) struct PeerCheck {
     state: State,
     /// The peer's hello. Unlike the connection, this keeps it after the end.
     hello: Option<PeerHello>,
@@ -32,7 +32,7 @@ enum State {
     Refused,
 }
 
-impl Admission {
+impl PeerCheck {
     /// Returns the next event of `connection` that may be acted on. If `is_certified`, the hello
     /// and all that follows it wait for [`handle_verified`](Self::handle_verified).
     #[inline]

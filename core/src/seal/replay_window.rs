@@ -1,5 +1,5 @@
-//! [`Window`]: a sliding window of the datagram counters seen in a session (`docs/protocol.md`
-//! §2.9). It also detects duplicates among one node's broadcasts (§4.10).
+//! [`ReplayWindow`]: a sliding window of the datagram counters seen in a session
+//! (`docs/protocol.md` §2.9). It also detects duplicates among one node's broadcasts (§4.10).
 
 /// The size of the replay window: the number of most recent counters that may arrive out of order,
 /// once each. A datagram with an older counter is dropped.
@@ -14,12 +14,12 @@ const _: () = assert!(WORDS_LEN as u64 == WORDS);
 /// A replay window: the highest counter seen, and one bit per recent counter that is set once that
 /// counter has been seen.
 #[derive(Clone, Debug)]
-pub(crate) struct Window {
+pub(crate) struct ReplayWindow {
     newest: u64,
     seen: [u64; WORDS_LEN],
 }
 
-impl Window {
+impl ReplayWindow {
     pub(crate) const fn new() -> Self {
         Self { newest: 0, seen: [0; WORDS_LEN] }
     }

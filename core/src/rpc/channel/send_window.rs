@@ -1,4 +1,4 @@
-//! [`Window`]: sizes a channel's flow-control window by the distance to its receiver
+//! [`SendWindow`]: sizes a channel's flow-control window by the distance to its receiver
 //! (`docs/protocol.md` §5.6.1).
 //!
 //! A fixed large window would fill a far link too, but it would also lengthen the backlog of every
@@ -17,7 +17,7 @@ const WINDOW_MAX: u64 = 4 * WINDOW_MIN;
 /// A channel's flow-control window, sized to twice the bytes that the receiver acknowledges in one
 /// round trip. One message at a time is timed, from sending until its acknowledgement.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct SendWindow {
     len: u64,
     /// The shortest measured time from sending a message to its acknowledgement.
     round_trip: Duration,
@@ -32,13 +32,13 @@ struct Timed {
     settled_len: u64,
 }
 
-impl Default for Window {
+impl Default for SendWindow {
     fn default() -> Self {
         Self { len: WINDOW_MIN, round_trip: Duration::MAX, timed: None }
     }
 }
 
-impl Window {
+impl SendWindow {
     /// Returns the window in bytes.
     pub(super) const fn len(&self) -> u64 {
         self.len
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn s5_6_1_the_window_is_twice_what_a_round_trip_settles_within_its_bounds() {
-        let mut window = Window::default();
+        let mut window = SendWindow::default();
         let mut now = Instant::ZERO;
         // The milliseconds that a message takes, the MiB settled meanwhile, and the next window.
         let rows = [(100, 0, 1), (100, 1, 2), (100, 2, 4), (100, 4, 4), (400, 4, 2), (900, 2, 1)];

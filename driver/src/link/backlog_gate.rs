@@ -1,4 +1,4 @@
-//! [`Gate`]: delays the start of handlers while too many answers are queued for the socket
+//! [`BacklogGate`]: delays the start of handlers while too many answers are queued for the socket
 //! (`docs/protocol.md` §5.12.7).
 
 use std::collections::BTreeMap;
@@ -15,16 +15,16 @@ use crate::base::sync::{TaskWaker, lock};
 /// One gate for each priority, so that neither waits for the answers of the other
 /// (`docs/protocol.md` §5.16.4).
 #[derive(Default)]
-pub(crate) struct Gates {
-    normal: Gate,
-    background: Gate,
+pub(crate) struct BacklogGates {
+    normal: BacklogGate,
+    background: BacklogGate,
 }
 
 /// Back-pressure on the handlers of one link that give large answers: they do not start while the
 /// gate is closed. Queuing too many answers closes it, and the link's task opens it again. Wakers
 /// are user code, so they are cloned, dropped and woken with no lock held.
 #[derive(Default)]
-pub(crate) struct Gate {
+pub(crate) struct BacklogGate {
     is_closed: AtomicBool,
     has_waiting: AtomicBool,
     waiting: Mutex<Waiting>,
@@ -40,8 +40,8 @@ struct Waiting {
     admitted: u64,
 }
 
-/// One handler's deadline and queue position, for waiting at the `Gate` until the link's backlog of
-/// answers has shrunk.
+/// One handler's deadline and queue position, for waiting at the `BacklogGate` until the link's
+/// backlog of answers has shrunk.
 pub(crate) struct Entrant {
     deadline: Instant,
     /// The handler's key in the gate's queue; `None` if it has never had to wait.
@@ -54,9 +54,9 @@ impl Entrant {
     }
 }
 
-impl Gates {
+impl BacklogGates {
     #[inline]
-    pub(crate) fn of(&self, priority: Priority) -> &Gate {
+    pub(crate) fn of(&self, priority: Priority) -> &BacklogGate {
         match priority {
             Priority::Normal => &self.normal,
             Priority::Background => &self.background,
@@ -81,7 +81,7 @@ impl Gates {
         self.update(Priority::Background, machine);
     }
 
-    /// Lets each open gate [admit](Gate::admit) one handler.
+    /// Lets each open gate [admit](BacklogGate::admit) one handler.
     #[inline]
     pub(super) fn admit(&self, task_waker: &TaskWaker) {
         self.normal.admit(task_waker);
@@ -89,7 +89,7 @@ impl Gates {
     }
 }
 
-impl Gate {
+impl BacklogGate {
     #[inline]
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(SeqCst)
@@ -103,7 +103,7 @@ impl Gate {
     }
 
     /// Returns `Ready` if the gate is open, and otherwise queues the handler. Pass `entrant` to
-    /// [`Gate::leave`] when the handler ends. `task_waker` wakes the link's task.
+    /// [`BacklogGate::leave`] when the handler ends. `task_waker` wakes the link's task.
     pub(crate) fn poll(
         &self,
         cx: &Context<'_>,

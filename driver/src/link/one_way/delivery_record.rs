@@ -1,5 +1,5 @@
-//! [`Tally`]: the fate of one sender's one-way messages, and [`Owners`], which finds the tallies
-//! that a loss concerns (`docs/protocol.md` §5.6.6).
+//! [`DeliveryRecord`]: the fate of one sender's one-way messages, and [`Owners`], which finds the
+//! delivery records that a loss concerns (`docs/protocol.md` §5.6.6).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -15,7 +15,7 @@ const KEPT_MAX: usize = 64;
 
 /// The record of the messages that one [`OneWaySender`](crate::client::OneWaySender) has sent.
 #[derive(Default)]
-pub(crate) struct Tally(Mutex<State>);
+pub(crate) struct DeliveryRecord(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -25,7 +25,7 @@ struct State {
     lost: Option<Lost>,
 }
 
-impl Tally {
+impl DeliveryRecord {
     /// Returns one past the number of the last message to the peer's `run`, if there was one.
     pub(crate) fn end(&self, run: Epoch) -> Option<u64> {
         lock(&self.0).ends.get(&run).copied()
@@ -43,32 +43,35 @@ impl Tally {
     }
 }
 
-/// The tallies of a channel's unsettled messages, in the order of the messages' numbers. Messages
-/// without a tally have no entry.
+/// The delivery records of a channel's unsettled messages, in the order of the messages' numbers.
+/// Messages without a delivery record have no entry.
 #[derive(Default)]
 pub(super) struct Owners(VecDeque<Span>);
 
 /// Consecutive messages of one sender.
 struct Span {
     numbers: Range<u64>,
-    tally: Arc<Tally>,
+    record: Arc<DeliveryRecord>,
 }
 
 impl Owners {
-    /// Records that the newest messages to the peer's `run` have `numbers`, and belong to `tally`.
-    pub(super) fn push(&mut self, run: Epoch, numbers: Range<u64>, tally: &Arc<Tally>) {
-        lock(&tally.0).ends.insert(run, numbers.end);
+    /// Records that the newest messages to the peer's `run` have `numbers`, and belong to
+    /// `record`.
+    pub(super) fn push(&mut self, run: Epoch, numbers: Range<u64>, record: &Arc<DeliveryRecord>) {
+        lock(&record.0).ends.insert(run, numbers.end);
 
         match self.0.back_mut() {
-            Some(last) if last.numbers.end == numbers.start && Arc::ptr_eq(&last.tally, tally) => {
+            Some(last)
+                if last.numbers.end == numbers.start && Arc::ptr_eq(&last.record, record) =>
+            {
                 last.numbers.end = numbers.end;
             }
-            _ => self.0.push_back(Span { numbers, tally: tally.clone() }),
+            _ => self.0.push_back(Span { numbers, record: record.clone() }),
         }
     }
 
-    /// Adds `lost` to the tally of each sender that has a message among `numbers`. Losses must come
-    /// in the order of their numbers.
+    /// Adds `lost` to the delivery record of each sender that has a message among `numbers`. Losses
+    /// must come in the order of their numbers.
     pub(super) fn handle_loss(&mut self, lost: Lost, numbers: &Range<u64>) {
         self.handle_settled(numbers.start);
 
@@ -78,7 +81,7 @@ impl Owners {
 
             let mut share = lost;
             share.count = lost.count.min(end - start);
-            span.tally.add_lost(share);
+            span.record.add_lost(share);
         }
     }
 

@@ -4,7 +4,7 @@ use chinwag_core::membership::Event;
 
 /// Counts of the inputs, traffic and events of a simulated run so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct RunCounters {
     /// The number of inputs that state machines have handled: datagrams, stream payloads and their
     /// failures, timers and seeds. It excludes lost payloads, payloads for a dead process, and the
     /// steps of the fault plan.
@@ -24,7 +24,7 @@ pub struct Tally {
     pub broadcasts: u64,
 }
 
-/// The names of the event kinds in [`Tally::emitted`], in the same order.
+/// The names of the event kinds in [`RunCounters::emitted`], in the same order.
 pub const EVENT_NAMES: [&str; 8] =
     ["joined", "suspected", "recovered", "died", "left", "updated", "conflict", "isolated"];
 
@@ -43,7 +43,7 @@ pub fn event_index(event: &Event) -> Option<usize> {
     })
 }
 
-impl Tally {
+impl RunCounters {
     /// Counts an event that a node emits.
     pub fn count(&mut self, event: &Event) {
         match event_index(event) {

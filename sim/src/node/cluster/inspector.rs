@@ -1,4 +1,4 @@
-//! [`Survey`]: answers questions about hosts that need both their processes and the faults.
+//! [`Inspector`]: answers questions about hosts that need both their processes and the faults.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::node::engine::Engine;
 
 /// A look at a cluster, which changes nothing.
 #[derive(Clone, Copy)]
-pub(crate) struct Survey<'a> {
+pub(crate) struct Inspector<'a> {
     pub(super) engine: &'a Engine,
     pub(super) faults: &'a Faults,
     pub(super) processes: &'a Processes,
@@ -32,7 +32,7 @@ pub(crate) enum Obstacle {
     Endless,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> Inspector<'a> {
     // ---- one host ----
 
     /// Returns whether a node or a program runs on `host`.

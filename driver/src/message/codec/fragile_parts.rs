@@ -1,9 +1,9 @@
-//! [`Survey`]: counts the *fragile* parts of a serde value, which a format may change.
+//! [`FragileParts`]: counts the *fragile* parts of a serde value, which a format may change.
 //!
 //! Ordinary numbers, strings, lists and structs survive every format, so most values are sent
-//! unchecked. A value with a fragile part is decoded at the sender, and the surveys of the value
-//! and of the copy are compared. That needs no `PartialEq`, and does not depend on the order of a
-//! hash map. It also ignores the ordinary fields that a type drops on purpose.
+//! unchecked. A value with a fragile part is decoded at the sender, and the fragile parts of the
+//! value and of the copy are compared. That needs no `PartialEq`, and does not depend on the order
+//! of a hash map. It also ignores the ordinary fields that a type drops on purpose.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -15,7 +15,7 @@ use serde::ser::{self, Error as _, Serialize, Serializer};
 /// The nesting depth up to which every format decodes every value.
 const DEPTH_SAFE: u32 = 100;
 
-/// The nesting depth beyond which a survey fails, to protect the stack. No format decodes such a
+/// The nesting depth beyond which a scan fails, to protect the stack. No format decodes such a
 /// value.
 const DEPTH_MAX: u32 = 1_024;
 
@@ -23,66 +23,66 @@ const DEPTH_MAX: u32 = 1_024;
 /// narrowed. serde parses floats that way inside tagged enums and flattened structs.
 const ROUNDED_TWICE: f32 = 7.038_531e-26;
 
-/// A summary of the parts of one value that a format may change, tallied by kind.
+/// A summary of the parts of one value that a format may change, with a digest for each kind.
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(super) struct Survey {
+pub(super) struct FragileParts {
     /// `()` and unit structs.
-    pub(super) units: Tally,
+    pub(super) units: PartDigest,
     /// `None` inside one or more layers of `Some`.
-    pub(super) some_nones: Tally,
+    pub(super) some_nones: PartDigest,
     /// `()` inside one or more layers of `Some`.
-    pub(super) some_units: Tally,
+    pub(super) some_units: PartDigest,
     /// NaN and the infinities.
-    pub(super) non_finite: Tally,
+    pub(super) non_finite: PartDigest,
     /// `i128` and `u128` values, which serde cannot read inside tagged enums and flattened structs.
-    pub(super) wide_integers: Tally,
+    pub(super) wide_integers: PartDigest,
     /// Occurrences of [`ROUNDED_TWICE`].
-    pub(super) rounded_twice: Tally,
+    pub(super) rounded_twice: PartDigest,
     /// Byte strings.
-    pub(super) bytes: Tally,
+    pub(super) bytes: PartDigest,
     /// Map keys that are not strings.
-    pub(super) odd_keys: Tally,
+    pub(super) odd_keys: PartDigest,
     /// The number of all map keys.
     pub(super) keys: u64,
     /// The number of maps.
     pub(super) maps: u64,
     /// The content of values that have both a readable and a compact form, such as addresses.
-    pub(super) two_forms: Tally,
+    pub(super) two_forms: PartDigest,
     /// Whether the value is nested deeper than [`DEPTH_SAFE`].
     pub(super) is_deep: bool,
 }
 
-/// The count and the combined hash of a value's parts of one kind. Two tallies are equal if they
+/// The count and the combined hash of a value's parts of one kind. Two digests are equal if they
 /// hold the same parts, in any order.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Tally {
+pub(super) struct PartDigest {
     count: u64,
     hash_sum: u64,
     /// The name of the first struct field that holds such a part, for error messages.
     field: Option<&'static str>,
 }
 
-impl Survey {
-    /// Returns the survey of `value`, serialized in its human-readable form.
+impl FragileParts {
+    /// Returns the fragile parts of `value`, serialized in its human-readable form.
     ///
     /// # Errors
     /// The value refuses to be serialized, or is nested too deeply for every format.
     pub(super) fn of<T: Serialize>(value: &T) -> Result<Self, Error> {
-        let mut survey = Self::default();
-        value.serialize(Surveyor::new(&mut survey, Position::default()))?;
-        Ok(survey)
+        let mut fragile = Self::default();
+        value.serialize(Scanner::new(&mut fragile, Position::default()))?;
+        Ok(fragile)
     }
 
     /// Returns whether `copy` differs by lost map entries: it has as many maps, fewer keys, and no
     /// more string keys than `self`.
     #[cfg(feature = "json")]
     pub(super) fn has_only_lost_entries(&self, copy: &Self) -> bool {
-        let text_keys = |survey: &Self| survey.keys.saturating_sub(survey.odd_keys.count);
+        let text_keys = |fragile: &Self| fragile.keys.saturating_sub(fragile.odd_keys.count);
         copy.maps == self.maps && copy.keys < self.keys && text_keys(copy) <= text_keys(self)
     }
 }
 
-impl Tally {
+impl PartDigest {
     pub(super) fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -100,7 +100,7 @@ impl Tally {
     }
 }
 
-impl PartialEq for Tally {
+impl PartialEq for PartDigest {
     fn eq(&self, other: &Self) -> bool {
         (self.count, self.hash_sum) == (other.count, other.hash_sum)
     }
@@ -119,30 +119,30 @@ struct Position {
     has_two_forms: bool,
 }
 
-/// A serializer that writes nothing, and adds one part of a value to a survey.
-struct Surveyor<'a> {
-    survey: &'a mut Survey,
+/// A serializer that writes nothing, and adds one part of a value to its [`FragileParts`].
+struct Scanner<'a> {
+    fragile: &'a mut FragileParts,
     position: Cell<Position>,
 }
 
 /// The serializer of the elements of a list, map or struct.
 struct Elements<'a> {
-    survey: &'a mut Survey,
+    fragile: &'a mut FragileParts,
     position: Position,
 }
 
-impl<'a> Surveyor<'a> {
-    fn new(survey: &'a mut Survey, position: Position) -> Self {
-        Self { survey, position: Cell::new(position) }
+impl<'a> Scanner<'a> {
+    fn new(fragile: &'a mut FragileParts, position: Position) -> Self {
+        Self { fragile, position: Cell::new(position) }
     }
 
-    fn add(&mut self, tally: fn(&mut Survey) -> &mut Tally, content: &[u8]) {
-        tally(self.survey).add(self.position.get(), content);
+    fn add(&mut self, digest: fn(&mut FragileParts) -> &mut PartDigest, content: &[u8]) {
+        digest(self.fragile).add(self.position.get(), content);
     }
 
     fn text(mut self, content: &[u8]) -> Result<(), Error> {
         if self.position.get().has_two_forms {
-            self.add(|survey| &mut survey.two_forms, content);
+            self.add(|fragile| &mut fragile.two_forms, content);
         }
         Ok(())
     }
@@ -154,8 +154,8 @@ impl<'a> Surveyor<'a> {
     }
 
     /// Records a part that JSON writes as `null`. If the part is inside a `Some`, adds it to the
-    /// tally that `wrapped` selects.
-    fn null(mut self, wrapped: fn(&mut Survey) -> &mut Tally) -> Result<(), Error> {
+    /// digest that `wrapped` selects.
+    fn null(mut self, wrapped: fn(&mut FragileParts) -> &mut PartDigest) -> Result<(), Error> {
         let somes = self.position.get().somes;
         if somes > 0 {
             self.add(wrapped, &somes.to_le_bytes());
@@ -165,7 +165,7 @@ impl<'a> Surveyor<'a> {
 
     fn note_odd_key(&mut self) {
         if self.position.get().is_key {
-            self.add(|survey| &mut survey.odd_keys, &[]);
+            self.add(|fragile| &mut fragile.odd_keys, &[]);
         }
     }
 
@@ -176,14 +176,14 @@ impl<'a> Surveyor<'a> {
         if depth > DEPTH_MAX {
             return Err(Error::custom("it is nested too deeply"));
         }
-        self.survey.is_deep |= depth > DEPTH_SAFE;
+        self.fragile.is_deep |= depth > DEPTH_SAFE;
         Ok(Position { depth, ..self.position.get() })
     }
 
     fn elements(mut self, levels: u32) -> Result<Elements<'a>, Error> {
         self.note_odd_key();
         let position = Position { somes: 0, is_key: false, ..self.deeper(levels)? };
-        Ok(Elements { survey: self.survey, position })
+        Ok(Elements { fragile: self.fragile, position })
     }
 }
 
@@ -195,7 +195,7 @@ macro_rules! integers {
     )*};
 }
 
-impl<'a> Serializer for Surveyor<'a> {
+impl<'a> Serializer for Scanner<'a> {
     type Ok = ();
     type Error = Error;
     type SerializeSeq = Elements<'a>;
@@ -214,13 +214,13 @@ impl<'a> Serializer for Surveyor<'a> {
     }
 
     fn serialize_u128(mut self, number: u128) -> Result<(), Error> {
-        self.add(|survey| &mut survey.wide_integers, &number.to_le_bytes());
+        self.add(|fragile| &mut fragile.wide_integers, &number.to_le_bytes());
         self.scalar(&number.to_le_bytes())
     }
 
     fn serialize_f32(mut self, number: f32) -> Result<(), Error> {
         if number.abs() == ROUNDED_TWICE {
-            self.add(|survey| &mut survey.rounded_twice, &[]);
+            self.add(|fragile| &mut fragile.rounded_twice, &[]);
         }
         self.serialize_f64(number.into())
     }
@@ -228,7 +228,7 @@ impl<'a> Serializer for Surveyor<'a> {
     fn serialize_f64(mut self, number: f64) -> Result<(), Error> {
         let content = if number.is_nan() { f64::NAN } else { number }.to_le_bytes();
         if !number.is_finite() {
-            self.add(|survey| &mut survey.non_finite, &content);
+            self.add(|fragile| &mut fragile.non_finite, &content);
         }
         self.scalar(&content)
     }
@@ -253,25 +253,25 @@ impl<'a> Serializer for Surveyor<'a> {
     }
 
     fn serialize_bytes(mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.add(|survey| &mut survey.bytes, &[]);
+        self.add(|fragile| &mut fragile.bytes, &[]);
         self.scalar(bytes)
     }
 
     fn serialize_none(self) -> Result<(), Error> {
-        self.null(|survey| &mut survey.some_nones)
+        self.null(|fragile| &mut fragile.some_nones)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Result<(), Error> {
         let position = self.deeper(1)?;
-        value.serialize(Surveyor::new(
-            self.survey,
+        value.serialize(Scanner::new(
+            self.fragile,
             Position { somes: position.somes + 1, ..position },
         ))
     }
 
     fn serialize_unit(mut self) -> Result<(), Error> {
-        self.add(|survey| &mut survey.units, &[]);
-        self.null(|survey| &mut survey.some_units)
+        self.add(|fragile| &mut fragile.units, &[]);
+        self.null(|fragile| &mut fragile.some_units)
     }
 
     fn serialize_unit_struct(self, _: &'static str) -> Result<(), Error> {
@@ -319,7 +319,7 @@ impl<'a> Serializer for Surveyor<'a> {
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Elements<'a>, Error> {
-        self.survey.maps += 1;
+        self.fragile.maps += 1;
         self.elements(1)
     }
 
@@ -345,11 +345,11 @@ impl<'a> Serializer for Surveyor<'a> {
 
 impl Elements<'_> {
     fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        value.serialize(Surveyor::new(self.survey, self.position))
+        value.serialize(Scanner::new(self.fragile, self.position))
     }
 
     fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Error> {
-        value.serialize(Surveyor::new(self.survey, Position { field: Some(name), ..self.position }))
+        value.serialize(Scanner::new(self.fragile, Position { field: Some(name), ..self.position }))
     }
 }
 
@@ -388,8 +388,8 @@ impl ser::SerializeMap for Elements<'_> {
     type Error = Error;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
-        self.survey.keys += 1;
-        key.serialize(Surveyor::new(self.survey, Position { is_key: true, ..self.position }))
+        self.fragile.keys += 1;
+        key.serialize(Scanner::new(self.fragile, Position { is_key: true, ..self.position }))
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
