@@ -1,5 +1,6 @@
 //! Incoming payloads: identifies the sender, checks what it may send, and routes each message to
-//! its part of the machine (`docs/protocol.md` §2.3).
+//! its part of the machine (`docs/protocol.md` §2.3). The handlers for pings and their answers are
+//! in [`pings`](super::pings), and those for the member table in [`exchanges`](super::exchanges).
 //!
 //! The *speaker* is the sender of the payload. A *run* is one process lifetime of a node. A *slot*
 //! is a node's place in the member table. A *plane* is a transport: datagrams or streams.
@@ -10,29 +11,25 @@ use bytes::Bytes;
 
 use crate::clock::Timestamp;
 use crate::id::Incarnation;
-use crate::membership::claims::holder::{Answers, Decision, decide};
 use crate::membership::claims::{ClaimOutcome, Effect};
 use crate::membership::gossip::broadcasts::Novelty;
 use crate::membership::gossip::rumors::Broadcast;
 use crate::membership::probe::relay;
 use crate::membership::shared::context::context;
 use crate::membership::shared::outbox::{Body, Destination, Intent, Plane};
-use crate::membership::shared::pings::{Ping, Purpose};
 use crate::membership::shared::speaker::{Speaker, Via};
 use crate::membership::sync::parts::{Parts, Theirs};
-use crate::membership::sync::{Asker, Exchange};
 use crate::membership::table::LOCAL;
 use crate::membership::table::lookup::Lookahead;
 use crate::membership::table::ring::Slot;
-use crate::membership::types::death::is_own_word;
 use crate::membership::{
     BROADCAST_LEN_MAX, BROADCASTS_KEPT_MAX, Cause, Event, HEARSAY_MAX, MESSAGE_LEN_MAX,
     MESSAGES_KEPT_MAX, Membership, RELAYED_BROADCASTS_MAX, State, leave,
 };
 use crate::time::Now;
 use crate::wire::Reader;
-use crate::wire::datagram::{self, ACK_LEN_MAX, Header, HeaderError, Mark, Message, Next, Run};
-use crate::wire::update::{Details, Update};
+use crate::wire::datagram::{self, Header, HeaderError, Message, Next, Run};
+use crate::wire::update::Update;
 
 impl Membership {
     /// Handles one payload that arrived over `plane`, and whose replies go to `reply`. Drops it
@@ -357,22 +354,6 @@ impl Membership {
         }
     }
 
-    /// Handles the report of `speaker` that `subject` did not ack the ping `seq`, which the roll
-    /// call or the probe had asked it to send.
-    fn on_nack(&mut self, now: Now, speaker: &Speaker, seq: u32, subject: Run) {
-        let is_for_probe = matches!(self.pings.find(seq, subject), Some(Purpose::Probe { .. }));
-        if self.roll_call.nacked(now.mono, speaker.run.id, seq, subject) {
-            // A witness has answered in time, so the silence is not this node's fault.
-            self.prober.awareness.better();
-            return;
-        }
-
-        let is_matched = is_for_probe && self.prober.probe.nacked(now.mono, speaker.run.id);
-        if !is_matched {
-            self.out.stats.acks_unmatched += 1;
-        }
-    }
-
     /// Buffers a user message from an unverified address until that address has answered a ping.
     /// Drops it if the address cannot be verified now, or its buffer is full (§4.9.6).
     fn keep_until_verified(&mut self, now: Now, speaker: &Speaker, payload: &[u8]) {
@@ -385,36 +366,6 @@ impl Membership {
             }
             _ => self.out.stats.misdirected += 1,
         }
-    }
-
-    /// Acks the ping `seq` if its `target` has the local id, in any epoch (§4.3).
-    #[inline(always)]
-    pub(super) fn on_ping(&mut self, speaker: &Speaker, seq: u32, target: Mark) {
-        let own = Mark::from(self.claims.table().run(LOCAL));
-        if target.id != own.id {
-            self.out.stats.misdirected += 1;
-            // §4.9.1: ack anyway. The header shows the sender that this node now has the address.
-            if speaker.plane == Plane::Stream {
-                self.out.answer(speaker.reply, Plane::Stream, Body::Ack { seq });
-            }
-            return;
-        }
-
-        // §4.6: an unverified address may be forged, so it gets at most a bare ack.
-        if !self.addresses.take_answer(speaker, ACK_LEN_MAX) {
-            return;
-        }
-        self.out.send(Intent {
-            to: speaker.reply,
-            plane: speaker.plane,
-            body: Body::Ack { seq },
-            peer: if speaker.is_proven { speaker.slot } else { None },
-            // Attach the local record if the sender has missed a restart (it pings an earlier run),
-            // or may have missed the quarantine (§4.16).
-            has_own_claim: speaker.is_proven
-                && (target.epoch != own.epoch || self.fitness.is_in_quarantine()),
-            carries_rumors: speaker.is_proven,
-        });
     }
 
     /// Sends the local node's current record to `speaker`, to refute its accusation. Attaches the
@@ -444,85 +395,6 @@ impl Membership {
             self.out.send(Intent { has_own_claim: true, ..gossip });
         }
         self.arm_gossip(now);
-    }
-
-    /// Routes an ack about `subject` to the part of the machine that sent the ping `seq`.
-    /// `incarnation` is that of `speaker`, or zero in an ack about another run.
-    pub(super) fn on_ack(
-        &mut self,
-        now: Now,
-        speaker: &Speaker,
-        seq: u32,
-        subject: Run,
-        incarnation: Incarnation,
-    ) {
-        // §4.9.1: another node may answer at a checked address, which shows that the checked run is
-        // not there.
-        let until = now.mono + self.prober.round_trip.refusal_wait(&self.config);
-        let is_direct = speaker.run == subject;
-        let is_occupant = is_direct && self.checks.occupied(seq, speaker, until);
-
-        let mut cx = context!(self, now);
-        let Some(Ping { purpose, sent, ends, .. }) = cx.pings.answer(speaker, seq, subject) else {
-            // The roll call and the leave track their own sequence numbers.
-            let is_matched = is_occupant
-                || self.roll_call.acked(speaker.run, seq, subject)
-                || self.leave.acked(&cx, speaker.run.id, seq, subject);
-            self.out.stats.acks_unmatched += u64::from(!is_matched);
-            return;
-        };
-
-        match purpose {
-            Purpose::Probe { is_timed } if self.prober.takes_ack(speaker.run) => {
-                // A relayed ack includes the detour, so its delay is no round-trip sample.
-                if is_direct && is_timed {
-                    self.prober.observe(now.mono, now.mono.since(sent), &mut self.claims);
-                }
-                self.on_probe_acked(now, speaker, subject, is_direct);
-            }
-            Purpose::Probe { .. } => self.out.stats.acks_unmatched += 1,
-            Purpose::Relay(relay) => relay::acked(&mut cx, &relay, subject, ends),
-            Purpose::Check => {
-                if let Some(at) = self.checks.acked(&self.claims, seq, subject, incarnation) {
-                    self.resolve(now, at);
-                }
-            }
-            Purpose::Address(question) => {
-                for kept in self.addresses.acked(&mut cx, subject, *question) {
-                    self.take_broadcast(now, kept.origin, kept.seq, kept.stamp, &kept.payload);
-                }
-            }
-            Purpose::Reconnect => self.sync.begin_with_dead(&mut cx, subject.id),
-            Purpose::Link => self.fitness.acked(sent),
-            Purpose::Observe => self.crashes.refusals.acked(subject, sent),
-            Purpose::Datagrams => {
-                if self.fallback.acked(&mut cx.out.streams, speaker, seq) {
-                    self.announce_planes(now);
-                }
-            }
-            // `on_message` has already recorded the ack as contact.
-            Purpose::Contact => {}
-        }
-    }
-
-    /// Ends the current probe, whose target `subject` has answered. `is_direct` says whether
-    /// `speaker` is the target itself, and not a relay.
-    #[inline]
-    fn on_probe_acked(&mut self, now: Now, speaker: &Speaker, subject: Run, is_direct: bool) {
-        self.prober.awareness.better();
-        self.prober.starvation.handle_heard(subject);
-        let mut cx = context!(self, now);
-        self.prober.rest(&mut cx);
-        self.roll_call.probe_answered();
-
-        if is_direct && speaker.plane == Plane::Stream {
-            // §4.19.1: the target has answered only over a connection, so datagrams may be blocked.
-            self.fallback.doubt(&cx, subject);
-        }
-        // §4.16.3: enough answered probes in a row end a quarantine.
-        if !self.has_left() && self.fitness.answered() {
-            self.come_back(now);
-        }
     }
 
     /// Handles a received broadcast, direct or relayed (§4.10). Accepts it from a member's verified
@@ -588,133 +460,5 @@ impl Membership {
                 self.out.emit(Event::Broadcast { from: origin.id, number, stamp, payload });
             }
         }
-    }
-
-    /// Handles a request for the member table (§4.7). Applies `own`, the requester's claim about
-    /// itself, and sends the records that differ from its hashes `theirs`. A joiner gets all.
-    pub(super) fn on_sync_request(
-        &mut self,
-        now: Now,
-        speaker: &Speaker,
-        exchange: u32,
-        is_joining: bool,
-        theirs: Theirs<'_>,
-        own: &Update<'_>,
-    ) {
-        // A table is sent only over a connection, which verifies the requester's address.
-        if speaker.plane != Plane::Stream {
-            self.out.stats.malformed += 1;
-            return;
-        }
-        let Some(details) = &own.details else {
-            self.out.stats.malformed += 1;
-            return;
-        };
-        // §4.16: a requester in quarantine claims to be dead, and is still served.
-        let is_running = own.state == State::Alive || is_own_word(own.id, own.cause, &own.accusers);
-        if own.id != speaker.run.id || !is_running || self.has_left() {
-            self.out.stats.misdirected += 1;
-            return;
-        }
-        if own.id == self.local_id() {
-            return self.meet_rival(now, speaker, details);
-        }
-
-        // Compare the claim with the table before applying it: a requester at another address than
-        // the recorded one may compete for the id (§4.9).
-        let asker = Asker { to: speaker.reply, exchange };
-        let case = self.claims.case(own, Via::FirstHand);
-        let is_disputed =
-            !case.is_same_address && decide(case, Answers::default()) == Decision::Ask;
-        let outcome = self.apply(now, own, Via::FirstHand);
-        if is_disputed {
-            // §4.9.1: the requester gets the table once its claim is decided, if a check could be
-            // opened. A refused claim must not attach itself to the check of an earlier claim of
-            // its run.
-            if outcome != ClaimOutcome::Refused {
-                self.checks.await_decision(speaker.run, asker, &mut self.out);
-            }
-            return;
-        }
-
-        // §4.8.5: check that the joiner can be reached, without delaying its join.
-        if is_joining && own.state.is_live() && outcome == ClaimOutcome::Applied {
-            let wait = self.prober.answer_wait(&self.config);
-            self.checks.ask_admitted(&mut context!(self, now), wait, own, asker);
-        }
-        // §4.16.3: a joiner sends nothing back, and may be the only one that knows who has died.
-        if is_joining && self.fitness.is_in_quarantine() {
-            self.sync.soon_with(&mut context!(self, now), own.id);
-        }
-
-        let table = self.claims.table();
-        let parts = if is_joining { Parts::ALL } else { Parts::differing(theirs, table) };
-        if parts.is_empty() {
-            // §4.6: the tables are equal, so a long queue of rumours is mostly outdated.
-            self.claims.end_burst(&self.config);
-        }
-        self.sync.reply(&mut context!(self, now), asker, parts);
-    }
-
-    /// Handles a table request from a peer with the local node's own id. If the peer has another
-    /// address, reports the conflict and sends it a Conflict message.
-    fn meet_rival(&mut self, now: Now, speaker: &Speaker, details: &Details<'_>) {
-        let mut cx = context!(self, now);
-        let rival = cx.table.run(LOCAL);
-        let addr = cx.table.addr(LOCAL);
-        if details.addr == addr {
-            // The address is the node's own: it dialled itself, or an old packet arrived late.
-            self.out.stats.misdirected += 1;
-            return;
-        }
-        self.checks.reports.conflict(&mut cx, speaker.run, addr, details.addr);
-        let body = Body::Conflict { rival, addr, is_awaited: false };
-        self.out.answer(speaker.reply, Plane::Stream, body);
-        self.arm_gossip(now);
-    }
-
-    /// Handles the header of a chunk of a peer's member table, and advances this node's request
-    /// that it answers, if any. Returns the route, which sets the trust, of the claims that follow
-    /// in the payload.
-    pub(super) fn on_sync_chunk(
-        &mut self,
-        now: Now,
-        speaker: &Speaker,
-        exchange: u32,
-        is_reply: bool,
-        is_last: bool,
-        parts: Parts,
-    ) -> Via {
-        // §4.9: claims over a live member's own connection are trusted more.
-        let is_member = speaker.via(self.claims.table()) == Via::Link;
-        let via = if is_member { Via::MemberTransfer } else { Via::Transfer };
-
-        // A chunk that is not a reply is the last step of an exchange that the peer began.
-        let ours = if is_reply { self.take_exchange(now, speaker, exchange) } else { None };
-        let Some(ours) = ours else { return via };
-        if parts.is_empty() {
-            self.out.stats.syncs_equal += 1;
-            self.claims.end_burst(&self.config);
-        }
-
-        let mut cx = context!(self, now);
-        self.sync.answered(&mut cx, speaker, ours, parts, is_last);
-        if ours.is_joining { Via::FirstTransfer } else { via }
-    }
-
-    /// Removes and returns the local node's open table exchange number `exchange`, if `speaker` may
-    /// answer it. Also records which node answered at that seed address, and starts the regular
-    /// exchanges.
-    pub(super) fn take_exchange(
-        &mut self,
-        now: Now,
-        speaker: &Speaker,
-        exchange: u32,
-    ) -> Option<Exchange> {
-        let ours = self.sync.take(exchange, speaker.run.id)?;
-        self.join.answered(now.mono, ours.to.addr, speaker.run.id);
-        let mut cx = context!(self, now);
-        self.sync.start(&mut cx);
-        Some(ours)
     }
 }

@@ -2,10 +2,12 @@
 
 mod commands;
 mod effects;
+mod exchanges;
 mod input;
 mod messages;
 mod output;
 mod pause;
+mod pings;
 mod roll_calls;
 #[cfg(test)]
 mod tests;

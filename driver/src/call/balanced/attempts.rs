@@ -17,6 +17,7 @@
 //!   does not count against the limit of attempts.
 //!
 //! [`fitness`](super::fitness) defines the other terms, and the order in which members are chosen.
+//! [`failures`](super::failures) says what the status of a failed attempt means.
 
 use std::mem::replace;
 use std::time::Duration;
@@ -29,14 +30,13 @@ use chinwag_core::rpc::{Code, Status};
 use chinwag_core::select::Picks;
 use chinwag_core::time::{Instant, nanos};
 
-use super::fitness::Fitness;
+use super::dial_wait::DialWait;
+use super::failures::{Failures, is_unoffered, is_worth_another, lacks_method, may_move_key};
+use super::inputs::{Dials, Inputs, Wanted};
 use crate::balance::balancer::RecordAge;
 use crate::base::limits::{
     BALANCED_DIAL_WAIT, RETRY_ATTEMPTS_DEFAULT, RETRY_WAIT_DOUBLINGS, RETRY_WAIT_MIN,
 };
-use crate::base::partial_outage;
-use crate::health::refusal::is_start_refusal;
-use crate::message::member_fault;
 
 /// The number of members that a call may ask without using an attempt, because they are leaving.
 /// Many members may leave at once.
@@ -110,103 +110,6 @@ pub(super) enum Step {
     GiveUp(Option<Status>),
 }
 
-/// The members that must be dialled in the background, in this order, unless they are backing off.
-pub(super) type Dials = Vec<NodeId>;
-
-/// A condition on a member. It may add the member to the dials.
-pub(super) type Accepts<'a> = &'a mut dyn FnMut(NodeId, &mut Dials) -> bool;
-
-/// The selector and the node's knowledge of its members, as far as a call needs them.
-///
-/// Both methods that choose take the first member in the selector's order that is not avoided, or
-/// else the first of the best fitness. The exception is an `Unreachable` member, which they return
-/// as if it were not avoided. The machine dials it again, and only then passes over it.
-pub(super) trait Inputs {
-    /// Chooses a `wanted` member outside `tried`, or a less busy one that suits the selector as
-    /// well. `picked` is the selector's first proposal, if it has been asked already.
-    fn choose(
-        &self,
-        picked: Option<NodeId>,
-        tried: &[NodeId],
-        wanted: Wanted,
-        dials: &mut Dials,
-    ) -> Option<Choice>;
-
-    /// Chooses a member outside `passed` for which `accepts` returns `true`.
-    fn choose_if(
-        &self,
-        passed: &[NodeId],
-        accepts: Accepts<'_>,
-        dials: &mut Dials,
-    ) -> Option<NodeId>;
-
-    /// Chooses a member outside `tried` that is not avoided, and shares its data centre with none
-    /// of `failed`. Returns `None` if there is none, or the selector has preferences of its own.
-    fn choose_elsewhere(
-        &self,
-        failed: &[NodeId],
-        tried: &[NodeId],
-        dials: &mut Dials,
-    ) -> Option<NodeId>;
-
-    /// Returns the members that the call takes to lack the method, the one to ask first last.
-    fn lacking_in_reverse(&self) -> Vec<NodeId>;
-
-    /// Returns the record of `member`, if it has one that concerns the call.
-    fn record(&self, member: NodeId) -> Option<Record>;
-
-    /// Returns the time at which a subscription of the method has last found no server.
-    fn no_server_at(&self) -> Option<Instant>;
-
-    /// Returns whether the fitness of `member` is `Silent`.
-    fn is_silent(&self, member: NodeId) -> bool;
-
-    /// Returns whether `member` is connected, or is this node.
-    fn is_connected(&self, member: NodeId) -> bool;
-
-    /// Returns the same for a `member` at which an attempt has just failed. If the end of its
-    /// connection was the cause, `is_connected` may not show that yet.
-    fn is_still_connected(&self, member: NodeId) -> bool;
-
-    /// Returns `Connected`, or else how the dials to `member` went. Returns `None` if it is gone.
-    fn reach(&self, member: NodeId) -> Option<Reach>;
-
-    /// Returns the round trip to `member`, if probes have measured it. That to this node is zero.
-    fn round_trip(&self, member: NodeId) -> Option<Duration>;
-
-    /// Returns the shortest time that any reply of the method has taken.
-    fn quickest_reply(&self) -> Option<Duration>;
-
-    /// Takes one retry from the budget of the service, and returns whether it had one.
-    fn take_retry(&self) -> bool;
-
-    /// Returns a random number.
-    fn seed(&self) -> u64;
-}
-
-/// The node's record that a member has lacked the method.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Record {
-    pub(super) age: RecordAge,
-    /// Whether the member has other methods of the service.
-    pub(super) has_service: bool,
-}
-
-/// The members among which a call chooses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wanted {
-    Any,
-    /// The members that are not [worse than an overloaded one](Fitness::is_worse_than_overloaded).
-    NoWorseThanOverloaded,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Choice {
-    pub(super) member: NodeId,
-    /// The fitness of the member that the selector has proposed.
-    pub(super) fitness: Fitness,
-}
-
 enum Stage {
     /// The next poll chooses a member. `picked` is the selector's proposal, if it has been asked.
     Choosing {
@@ -216,19 +119,6 @@ enum Stage {
     DiallingOthers(Box<DialWait>),
     /// The next attempt goes to this member, after the pause.
     Pausing(NodeId),
-}
-
-/// The search for a member that can be connected to in time, for one attempt.
-struct DialWait {
-    /// The member that the call would prefer.
-    member: NodeId,
-    /// The time at which the call stops waiting for dials.
-    until: Instant,
-    /// The members that were tried, or could not be connected to.
-    passed: Picks,
-    /// The member to call if none can be connected to: the first of the best reach, in the order
-    /// connected, untried, slow, failed.
-    fallback: (NodeId, Reach),
 }
 
 /// The numbers of attempts.
@@ -250,22 +140,6 @@ struct Latest {
     was_connected: bool,
     /// Whether it asks a member with a record on behalf of the others that have one.
     is_recheck: bool,
-}
-
-struct Failures {
-    last: Status,
-    /// The member at which the call has failed with `last`.
-    member: NodeId,
-    /// Whether the retry after `last` is charged to the budget. The next poll decides that.
-    is_charged: bool,
-    /// The latest status before `last` that does not merely say that a member lacks the method.
-    earlier: Option<Box<Status>>,
-    /// The first `UnknownMethod` of any attempt.
-    unknown_method: Option<Box<Status>>,
-    /// The members at which the call has failed, other than those that it has skipped.
-    failed: Vec<NodeId>,
-    /// Whether a handler may have run in any attempt.
-    may_have_run: bool,
 }
 
 impl Rules {
@@ -410,14 +284,13 @@ impl Attempts {
         // Leave at least half of the remaining time for the call itself.
         let half = self.deadline.map_or(Duration::MAX, |deadline| deadline.since(now) / 2);
         let until = now + BALANCED_DIAL_WAIT.min(half);
-        let passed = self.tried.clone();
-        let wait = DialWait { member, until, passed, fallback: (member, Reach::Failed) };
+        let wait = DialWait::new(member, until, self.tried.clone());
         self.connect(now, Box::new(wait), inputs, dials)
     }
 
     /// Returns whether another attempt may follow one that has failed with `last`.
     fn may_retry(&self, now: Instant, last: &Status, inputs: &dyn Inputs) -> bool {
-        if !is_worth_another(last, self.rules.kind) {
+        if !is_worth_another(last, self.rules.kind == Kind::Idempotent) {
             return false;
         }
         if self.rules.is_by_key && !may_move_key(last) {
@@ -604,122 +477,6 @@ impl Attempts {
     fn give_up(&mut self) -> Step {
         Step::GiveUp(self.failures.take().map(Failures::into_status))
     }
-}
-
-impl Failures {
-    /// Returns the failures of a call after one more, in which `member` has answered `last`.
-    fn new(before: Option<Self>, member: NodeId, last: Status) -> Self {
-        let mut may_have_run = last.may_have_run();
-        let mut earlier = None;
-        let mut unknown_method = None;
-        let mut failed = Vec::new();
-        if let Some(before) = before {
-            may_have_run |= before.may_have_run;
-            earlier =
-                if lacks_method(&before.last) { before.earlier } else { Some(before.last.into()) };
-            unknown_method = before.unknown_method;
-            failed = before.failed;
-        }
-
-        if last.code == Code::UnknownMethod && unknown_method.is_none() {
-            unknown_method = Some(Box::new(last.clone()));
-        }
-        Self { last, member, is_charged: false, earlier, unknown_method, failed, may_have_run }
-    }
-
-    /// Returns the error of the whole call (`docs/protocol.md` §5.5.12).
-    fn into_status(self) -> Status {
-        let Self { last, earlier, unknown_method, may_have_run, .. } = self;
-        let status = match earlier {
-            // A member that is still starting must not hide why the others have failed.
-            Some(earlier) if lacks_method(&last) && !last.may_have_run() => *earlier,
-            _ => last,
-        };
-        if may_have_run {
-            return status.having_run();
-        }
-
-        match unknown_method {
-            // The caller can fall back to an older method, which that member would serve.
-            Some(unknown_method) if shows_absence(&status) => *unknown_method,
-            _ => status,
-        }
-    }
-}
-
-impl DialWait {
-    /// Replaces `member` with the next choice that is connected, or may be in time. Fails with the
-    /// fallback if there is none.
-    fn pass_over(
-        &mut self,
-        now: Instant,
-        inputs: &dyn Inputs,
-        dials: &mut Dials,
-    ) -> Result<(), NodeId> {
-        let Self { member, until, passed, fallback } = self;
-        let mut is_worth_trying = |member, dials: &mut Dials| {
-            let Some(reach) = inputs.reach(member) else { return false };
-            let (_, best_reach) = *fallback;
-            if reach < best_reach {
-                *fallback = (member, reach);
-            }
-            if reach == Reach::Connected {
-                return true;
-            }
-
-            dials.push(member);
-            reach == Reach::Untried && now < *until
-        };
-
-        // This member's dial may yet succeed, so it can become the fallback too.
-        is_worth_trying(*member, dials);
-        passed.push(*member);
-
-        let next = inputs.choose_if(passed, &mut is_worth_trying, dials);
-        let (fallback, _) = *fallback;
-        *member = next.ok_or(fallback)?;
-        Ok(())
-    }
-}
-
-/// Returns whether `status` shows that the member lacks the method, or is still starting.
-fn is_unoffered(status: &Status) -> bool {
-    lacks_method(status) || is_start_refusal(status)
-}
-
-fn lacks_method(status: &Status) -> bool {
-    matches!(status.code, Code::UnknownService | Code::UnknownMethod)
-}
-
-/// Returns whether a call that failed with `status` may be retried on another member.
-fn is_worth_another(status: &Status, kind: Kind) -> bool {
-    let is_idempotent = kind == Kind::Idempotent;
-    match status.code {
-        Code::TooLarge | Code::DeadlineExceeded | Code::Cancelled => false,
-        Code::PermissionDenied => false,
-        Code::ConnectionLost | Code::PeerGone | Code::Unavailable | Code::Overloaded => {
-            is_idempotent || !status.may_have_run()
-        }
-        Code::AppError if member_fault::is_marked(status) => is_idempotent,
-        _ => !status.may_have_run(),
-    }
-}
-
-/// Returns whether `status` says that the member, or its service, is not there to take calls.
-fn shows_absence(status: &Status) -> bool {
-    matches!(status.code, Code::UnknownService | Code::Unavailable | Code::PeerGone)
-}
-
-/// Returns whether a call by key may leave the member that has answered `status`
-/// (`docs/protocol.md` §5.5.10). After any other refusal, that member goes on serving the key's
-/// other calls, so the next one in rank would be a second owner.
-fn may_move_key(status: &Status) -> bool {
-    if partial_outage::is_marked(status) {
-        return false;
-    }
-    shows_absence(status)
-        || matches!(status.code, Code::ConnectionLost | Code::Overloaded)
-        || member_fault::is_marked(status)
 }
 
 /// Returns whether the retry of an attempt that has failed at `member` with `status` is charged to

@@ -16,8 +16,9 @@ use chinwag_core::select::{NodeSelector, Topology};
 use chinwag_core::time::{Instant, Now};
 
 use super::Balanced;
-use super::attempts::{Dials, Rules, Wanted};
+use super::attempts::Rules;
 use super::fitness::{CallTraits, Routing};
+use super::inputs::{Dials, Wanted};
 use super::method_check::{self, Asked};
 use super::search::search;
 use super::selection::{Selection, destination};

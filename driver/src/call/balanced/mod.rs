@@ -6,8 +6,11 @@
 
 mod attempts;
 mod chooser;
+mod dial_wait;
+mod failures;
 mod first_join;
 mod fitness;
+mod inputs;
 mod method_check;
 mod notice;
 mod search;

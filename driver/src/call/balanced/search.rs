@@ -8,8 +8,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use chinwag_core::id::NodeId;
 use chinwag_core::select::{Consistency, Picks, Topology};
 
-use super::attempts::{Accepts, Choice, Dials, Wanted};
 use super::fitness::Fitness;
+use super::inputs::{Accepts, Choice, Dials, Wanted};
 use super::selection::Selection;
 
 /// The most times in a row that the selector is asked for a single member.

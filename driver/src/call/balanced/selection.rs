@@ -12,8 +12,8 @@ use chinwag_core::rng::Rng;
 use chinwag_core::select::{Consistency, NodeSelector, Picks, Preference, Topology};
 use chinwag_core::time::Now;
 
-use super::attempts::Dials;
 use super::fitness::{CallTraits, Connection, Facts, Fitness, fitness};
+use super::inputs::Dials;
 use crate::balance::balancer::{Candidates, Symptom, TrackedCall};
 use crate::balance::balancers::Balancers;
 use crate::base::sync::lock;

@@ -8,9 +8,10 @@ use chinwag_core::id::NodeId;
 use chinwag_core::rpc::{Code, Status};
 use chinwag_core::time::{Instant, Now};
 
-use super::attempts::{Accepts, Attempts, Choice, Dials, Inputs, Record, Step, Wanted};
+use super::attempts::{Attempts, Step};
 use super::chooser::Chooser;
 use super::fitness::Fitness;
+use super::inputs::{Accepts, Choice, Dials, Inputs, Record, Wanted};
 use super::search::search;
 use super::selection::{Selection, destination};
 use crate::base::runtime::Alarm;

@@ -3,7 +3,8 @@ use std::collections::BTreeSet;
 
 use super::Kind::*;
 use super::*;
-use crate::call::balanced::fitness::Fitness::*;
+use crate::call::balanced::fitness::Fitness::{self, *};
+use crate::call::balanced::inputs::{Accepts, Choice, Record};
 
 /// The time that each answer and each successful dial takes.
 const ROUND_TRIP: Duration = Duration::from_millis(100);
@@ -414,7 +415,7 @@ fn only_what_another_member_may_do_is_tried_there() {
         (never_ran(Code::DeadlineExceeded), false, false),
         (ran(Code::Cancelled), false, false),
     ] {
-        assert_eq!(is_worth_another(&status, AtMostOnce), plain, "{status:?}");
-        assert_eq!(is_worth_another(&status, Idempotent), idempotent, "{status:?}, idempotent");
+        assert_eq!(is_worth_another(&status, false), plain, "{status:?}");
+        assert_eq!(is_worth_another(&status, true), idempotent, "{status:?}, idempotent");
     }
 }
