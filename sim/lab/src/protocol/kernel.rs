@@ -13,7 +13,7 @@ use chinwag_sim::__internals::checker::views::id;
 use chinwag_sim::__internals::fault::POWER_CUT;
 use chinwag_sim::__internals::network::LATENCY_MIN;
 
-use super::{World, WorldEvent};
+use super::{Hashed, World, WorldEvent};
 
 /// The time after which an unanswered dial fails, as in the driver.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -142,7 +142,7 @@ impl World {
             return Ok(());
         }
 
-        self.hash.add(self.now, 10 << 32 | u64::from(node), 0);
+        self.hash.add(self.now, Hashed::Notice.at(node), 0);
         self.feed(node, |machine, now| said.deliver(machine, now))
     }
 

@@ -3,6 +3,7 @@
 
 mod agreement;
 mod faults;
+mod hashed;
 pub(crate) mod host;
 mod impostors;
 pub(crate) mod kernel;
@@ -27,6 +28,7 @@ use chinwag_sim::__internals::checker::oracles::Oracles;
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::{FIRST_PORT, Network, SEEDS, node_at};
 
+use self::hashed::Hashed;
 use self::host::{Host, Payload, Spares};
 use crate::checker::clocks::Clocks;
 use crate::checker::machine::Machines;
@@ -254,19 +256,19 @@ impl World {
         match what {
             WorldEvent::Arrive(payload) => self.arrive(payload),
             WorldEvent::Start(node) => {
-                self.hash.add(self.now, 1 << 32 | u64::from(node), 0);
+                self.hash.add(self.now, Hashed::Start.at(node), 0);
                 self.start(node)
             }
             WorldEvent::Begin(number) => {
-                self.hash.add(self.now, 2 << 32, number as u64);
+                self.hash.add(self.now, Hashed::FaultBegins.code(), number as u64);
                 self.begin(number)
             }
             WorldEvent::End(number) => {
-                self.hash.add(self.now, 3 << 32, number as u64);
+                self.hash.add(self.now, Hashed::FaultEnds.code(), number as u64);
                 self.end(number)
             }
             WorldEvent::Flap(number) => {
-                self.hash.add(self.now, 9 << 32, number as u64);
+                self.hash.add(self.now, Hashed::Flap.code(), number as u64);
                 self.flap(number);
                 Ok(())
             }
@@ -286,7 +288,7 @@ impl World {
             return Ok(());
         }
 
-        self.hash.add(self.now, 4 << 32 | u64::from(node), 0);
+        self.hash.add(self.now, Hashed::StreamFailed.at(node), 0);
         self.feed(node, |machine, now| {
             machine.handle_stream_failed(now, to);
             if is_refused {

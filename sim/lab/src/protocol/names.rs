@@ -6,7 +6,7 @@ use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::checker::Check;
 use chinwag_sim::fault::Answers;
 
-use super::{World, WorldEvent};
+use super::{Hashed, World, WorldEvent};
 
 impl World {
     /// Answers the seed look-up of `node`: at once, later or never, as its active faults decide.
@@ -49,7 +49,7 @@ impl World {
             return Ok(());
         }
 
-        self.hash.add(self.now, 10 << 32 | u64::from(node), 0);
+        self.hash.add(self.now, Hashed::Notice.at(node), 0);
         let seeds = self.seeds();
         self.feed(node, |machine, now| machine.handle_seeds(now, &seeds))
     }

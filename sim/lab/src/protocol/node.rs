@@ -17,7 +17,7 @@ use chinwag_sim::__internals::checker::views::{OwnState, id};
 use chinwag_sim::__internals::checker::{Check, Violation};
 use chinwag_sim::__internals::network::{Fate, StreamFate};
 
-use super::{DeclaredDeath, SNAPSHOT_EVERY_UP_TO, StreamFailed, World, WorldEvent};
+use super::{DeclaredDeath, Hashed, SNAPSHOT_EVERY_UP_TO, StreamFailed, World, WorldEvent};
 use crate::checker::clocks::Receipt;
 use crate::checker::machine::POLLS_MAX;
 use crate::checker::mutant::Defect;
@@ -36,7 +36,7 @@ impl World {
     /// output.
     pub(super) fn receive(&mut self, node: HostId, payload: &Payload) -> Check {
         let Payload { transmit, peer, bytes, .. } = payload;
-        let what = 5 << 32 | u64::from(transmit.plane == Plane::Stream) << 31 | u64::from(node);
+        let what = Hashed::Receive.of_payload(node, transmit.plane);
         self.hash.add(self.now, what, payload.digest ^ u64::from(payload.from));
         let arrival = RecordKind::Arrive { peer: payload.from, id: payload.number };
         self.trace.record(self.now, node, || arrival);
@@ -87,7 +87,7 @@ impl World {
         let due_before = machine.poll_timeout();
         let before = (due_before, machine.version());
         let is_early = due_before.is_none_or(|due| due > now.mono);
-        self.hash.add(self.now, 6 << 32 | u64::from(node), due_before.map_or(0, Instant::as_nanos));
+        self.hash.add(self.now, Hashed::Timeout.at(node), due_before.map_or(0, Instant::as_nanos));
         self.counters.events += 1;
 
         let has = |defect| self.mutation.has(node, self.now, defect);
@@ -204,8 +204,7 @@ impl World {
     fn send(&mut self, node: HostId, mut payload: Box<Payload>) -> Check {
         let plane = payload.transmit.plane;
         payload.digest = digest(&payload.bytes);
-        let what = 7 << 32 | u64::from(plane == Plane::Stream) << 31 | u64::from(node);
-        self.hash.add(self.now, what, payload.digest);
+        self.hash.add(self.now, Hashed::Send.of_payload(node, plane), payload.digest);
 
         let counters = &mut self.counters;
         let (count, sum) = match plane {
