@@ -52,6 +52,7 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::mem::DropGuard;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -160,17 +161,10 @@ impl Disk {
     /// for the operations in `work`. Outside this method, a slow operation blocks the whole
     /// process.
     pub async fn unblock<T>(&self, work: impl FnOnce() -> T) -> T {
-        struct Unblocked<'a>(&'a Disk);
-
-        impl Drop for Unblocked<'_> {
-            fn drop(&mut self) {
-                self.0.world.state().disks.of(self.0.host).unblocked -= 1;
-            }
-        }
-
         self.world.state().disks.of(self.host).unblocked += 1;
         let (done, slept) = {
-            let _unblocked = Unblocked(self);
+            let _unblocked =
+                DropGuard::new(self.host, |host| self.world.state().disks.of(host).unblocked -= 1);
             system::as_blocking_job(work)
         };
 

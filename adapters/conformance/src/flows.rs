@@ -1,5 +1,6 @@
 //! The service for the streaming cases, with a method for each kind of stream.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -63,18 +64,11 @@ pub(crate) struct Flows {
     pub(crate) gate: Arc<Tally>,
 }
 
-pub(crate) struct Gone(Arc<Tally>);
-
-impl Drop for Gone {
-    fn drop(&mut self) {
-        self.0.add();
-    }
-}
-
 impl Flows {
-    fn begin(&self) -> Gone {
+    /// Counts a handler as begun, and as gone once the returned guard is dropped.
+    fn begin(&self) -> impl Drop {
         self.begun.add();
-        Gone(self.gone.clone())
+        DropGuard::new(self.gone.clone(), |gone| gone.add())
     }
 }
 

@@ -10,7 +10,7 @@ use chinwag_core::time::{Instant, Now};
 
 use crate::call::outbound::OutboundRequest;
 use crate::call::target::Target;
-use crate::link::local::{Awaited, InPlace, LocalCall, LocalHandler, Waiting};
+use crate::link::local::{Awaited, LocalCall, LocalHandler, Waiting, enter_in_place};
 use crate::link::state::Ended;
 use crate::link::stream_halves::End;
 use crate::serve::begin;
@@ -47,7 +47,7 @@ impl Target {
 
         // The no-op waker is safe: a pending handler becomes a task, which polls it again at once
         // with a real waker.
-        let polled = match InPlace::enter() {
+        let polled = match enter_in_place() {
             Some(_here) if !handler.is_long && runtime.is_here() => {
                 let cx = &mut Context::from_waker(Waker::noop());
                 self.shared.node.tasks.enter(|| Pin::new(&mut handler.future).poll(cx))

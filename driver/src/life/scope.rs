@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::cell::RefCell;
 use std::future::Future;
+use std::mem::DropGuard;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
@@ -74,23 +75,13 @@ impl Scope {
 /// Runs `work` with the scope in `slot` as the thread's current scope. The `Arc` is swapped in and
 /// out, not cloned, so a poll does not write to a reference count that all cores share.
 fn enter<T>(slot: &mut Option<Arc<Scope>>, work: impl FnOnce() -> T) -> T {
-    struct Entered<'a>(&'a mut Option<Arc<Scope>>);
-
-    impl Entered<'_> {
-        fn swap(&mut self) {
-            // A thread that is ending may still drop tasks. They see no current scope.
-            _ = CURRENT.try_with(|current| std::mem::swap(&mut *current.borrow_mut(), self.0));
-        }
+    fn swap(slot: &mut Option<Arc<Scope>>) {
+        // A thread that is ending may still drop tasks. They see no current scope.
+        _ = CURRENT.try_with(|current| std::mem::swap(&mut *current.borrow_mut(), slot));
     }
 
-    impl Drop for Entered<'_> {
-        fn drop(&mut self) {
-            self.swap();
-        }
-    }
-
-    let mut entered = Entered(slot);
-    entered.swap();
+    swap(slot);
+    let _restore = DropGuard::new(slot, swap);
     work()
 }
 

@@ -8,6 +8,7 @@
 //! task drops it, which it does at the latest when it returns.
 
 use std::cell::RefCell;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -58,19 +59,12 @@ impl TaskGuard {
 
     /// Runs `poll` with this guard as the current one.
     pub(crate) fn enter<T>(self: &Arc<Self>, poll: impl FnOnce() -> T) -> T {
-        struct Restore(Option<Arc<TaskGuard>>);
-
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                CURRENT.set(self.0.take());
-            }
-        }
-
         if !self.is_interrupted.load(Relaxed) {
             self.has_dropped_guard.store(false, Relaxed);
         }
 
-        let _restore = Restore(CURRENT.replace(Some(self.clone())));
+        let outer = CURRENT.replace(Some(self.clone()));
+        let _restore = DropGuard::new(outer, |outer| CURRENT.set(outer));
         poll()
     }
 

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::future::Future;
+use std::mem::DropGuard;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
@@ -188,27 +189,17 @@ thread_local! {
     static NESTED: Cell<u8> = const { Cell::new(0) };
 }
 
-/// A guard that counts one local handler being polled inline, on its caller's stack. The count is
-/// limited, so that calls can nest to any depth without overflowing the stack.
-pub(crate) struct InPlace(());
-
-impl InPlace {
-    /// Enters one more level of inline polling. Returns `None` at `NESTED_IN_PLACE_MAX` levels,
-    /// where the handler must be spawned as a task instead.
-    pub(crate) fn enter() -> Option<Self> {
-        let depth = NESTED.get();
-        if depth >= NESTED_IN_PLACE_MAX {
-            return None;
-        }
-        NESTED.set(depth + 1);
-        Some(Self(()))
+/// Counts one local handler as polled inline, on its caller's stack, until the returned guard is
+/// dropped. Returns `None` at `NESTED_IN_PLACE_MAX` levels, where the handler must be spawned as a
+/// task instead. So calls can nest to any depth without overflowing the stack.
+pub(crate) fn enter_in_place() -> Option<impl Drop> {
+    let depth = NESTED.get();
+    if depth >= NESTED_IN_PLACE_MAX {
+        return None;
     }
-}
 
-impl Drop for InPlace {
-    fn drop(&mut self) {
-        NESTED.set(NESTED.get() - 1);
-    }
+    NESTED.set(depth + 1);
+    Some(DropGuard::new((), |()| NESTED.set(NESTED.get() - 1)))
 }
 
 struct LocalTask {

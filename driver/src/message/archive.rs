@@ -22,7 +22,7 @@ use rkyv::ser::sharing::Share;
 use crate::base::received_buffers::ReceivedBuffers;
 use crate::message::buffers::{self, Buffer};
 use crate::message::cause;
-use crate::message::depth::Packing;
+use crate::message::depth::begin_packing;
 use crate::message::method::Payload;
 
 /// The bytes of one shared allocation for short messages. One unsent message keeps all of it alive.
@@ -73,7 +73,7 @@ pub(crate) fn pack<T: Payload>(payload: &T) -> Result<Packed, Error> {
     let buffer = scratch.take_buffer();
     let mut serializer = Serializer::new(buffer, scratch.arena().acquire(), Share::new());
 
-    let packing = Packing::begin(&serializer);
+    let packing = begin_packing(&serializer);
     serialize_using::<_, Error>(payload, &mut serializer)?;
     drop(packing);
 

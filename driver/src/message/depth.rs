@@ -10,6 +10,7 @@
 
 use std::any::TypeId;
 use std::cell::{Cell, RefCell};
+use std::mem::DropGuard;
 
 use rkyv::rancor;
 
@@ -38,24 +39,12 @@ enum Visit {
     Search,
 }
 
-/// A guard that marks a serializer as chinwag's own.
-pub(super) struct Packing {
-    /// The previous value of `PACKER`. Serializing runs user code, which may pack another message.
-    outer: usize,
-}
-
-impl Packing {
-    #[inline]
-    pub(super) fn begin<S>(serializer: &S) -> Self {
-        Self { outer: PACKER.replace(std::ptr::from_ref(serializer).addr()) }
-    }
-}
-
-impl Drop for Packing {
-    #[inline]
-    fn drop(&mut self) {
-        PACKER.set(self.outer);
-    }
+/// Marks `serializer` as chinwag's own, until the returned guard is dropped.
+#[inline]
+pub(super) fn begin_packing<S>(serializer: &S) -> impl Drop + use<S> {
+    // Serializing runs user code, which may pack another message.
+    let outer = PACKER.replace(std::ptr::from_ref(serializer).addr());
+    DropGuard::new(outer, |outer| PACKER.set(outer))
 }
 
 /// A guard that counts one value of a recursive type while it is visited.

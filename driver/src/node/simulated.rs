@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::io;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,15 +72,7 @@ impl StartedMember {
 
 /// Runs `work` as code of `process`.
 pub fn enter<T>(process: Arc<dyn Process>, work: impl FnOnce() -> T) -> T {
-    struct Restore(Option<Arc<dyn Process>>);
-
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            CURRENT.set(self.0.take());
-        }
-    }
-
-    let _restore = Restore(CURRENT.replace(Some(process)));
+    let _restore = DropGuard::new(CURRENT.replace(Some(process)), |outer| CURRENT.set(outer));
     work()
 }
 

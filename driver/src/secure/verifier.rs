@@ -42,6 +42,37 @@ pub(super) trait Verify: Debug + Send + Sync {
 #[derive(Debug)]
 pub(super) struct Verifier(pub(super) Arc<dyn Verify>);
 
+/// Defines the methods that both of rustls's traits have, which verify a handshake's signature.
+macro_rules! signature_methods {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> Verified {
+            Err(PeerIncompatible::Tls12NotOffered.into())
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            signer: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Verified {
+            self.0.verify(message, signer, signature)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.0.schemes()
+        }
+
+        fn requires_raw_public_keys(&self) -> bool {
+            self.0.raw_key_names().is_some()
+        }
+    };
+}
+
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
@@ -59,31 +90,7 @@ impl ServerCertVerifier for Verifier {
         self.0.raw_key_names()
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Verified {
-        Err(PeerIncompatible::Tls12NotOffered.into())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        signer: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Verified {
-        self.0.verify(message, signer, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.schemes()
-    }
-
-    fn requires_raw_public_keys(&self) -> bool {
-        self.0.raw_key_names().is_some()
-    }
+    signature_methods!();
 }
 
 impl ClientCertVerifier for Verifier {
@@ -101,29 +108,5 @@ impl ClientCertVerifier for Verifier {
         self.0.raw_key_names().unwrap_or_default()
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Verified {
-        Err(PeerIncompatible::Tls12NotOffered.into())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        signer: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Verified {
-        self.0.verify(message, signer, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.schemes()
-    }
-
-    fn requires_raw_public_keys(&self) -> bool {
-        self.0.raw_key_names().is_some()
-    }
+    signature_methods!();
 }

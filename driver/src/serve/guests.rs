@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::task::Poll;
@@ -32,14 +33,9 @@ pub(crate) struct Guests {
     streams: Mutex<BTreeMap<SocketAddr, usize>>,
 }
 
-/// A guard that counts one stream in [`Guests::streams`].
-struct CountedStream<'a> {
-    guests: &'a Guests,
-    from: SocketAddr,
-}
-
 impl Guests {
-    fn count_stream(&self, from: SocketAddr) -> Result<CountedStream<'_>, Status> {
+    /// Counts one stream of the connection `from`, until the returned guard is dropped.
+    fn count_stream(&self, from: SocketAddr) -> Result<impl Drop, Status> {
         let mut streams = lock(&self.streams);
         let count = streams.entry(from).or_default();
         if *count >= STREAMS_MAX {
@@ -48,16 +44,12 @@ impl Guests {
         }
 
         *count += 1;
-        Ok(CountedStream { guests: self, from })
-    }
-}
-
-impl Drop for CountedStream<'_> {
-    fn drop(&mut self) {
-        let mut streams = lock(&self.guests.streams);
-        if let Some(count @ 2..) = streams.remove(&self.from) {
-            streams.insert(self.from, count - 1);
-        }
+        Ok(DropGuard::new(from, move |from| {
+            let mut streams = lock(&self.streams);
+            if let Some(count @ 2..) = streams.remove(&from) {
+                streams.insert(from, count - 1);
+            }
+        }))
     }
 }
 

@@ -4,6 +4,7 @@
 //! A call is *decided* when it stops waiting: its handler may run, or it is refused.
 
 use std::future::{Future, poll_fn};
+use std::mem::DropGuard;
 use std::num::NonZeroUsize;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -58,12 +59,6 @@ pub(super) struct HandlerPermit {
 pub(super) struct Limited {
     pub(super) method: Arc<dyn RegisteredMethod>,
     pub(super) limit: Arc<HandlerLimit>,
-}
-
-/// A guard that subtracts the bytes of one waiting call from a total when dropped.
-struct WaitingLen<'a> {
-    total: &'a AtomicUsize,
-    len: usize,
 }
 
 impl HandlerLimit {
@@ -208,7 +203,7 @@ impl Limited {
                 )
             };
             let len = (body_len + request.attachments.bytes_len()).max(WAITING_LEN_MIN);
-            let _waiting = WaitingLen { total, len };
+            let _waiting = DropGuard::new(len, move |len| _ = total.fetch_sub(len, Relaxed));
             if total.fetch_add(len, Relaxed) > len_max {
                 return Err(refusal(why));
             }
@@ -256,11 +251,5 @@ impl RegisteredMethod for Limited {
 
     fn limit(&self) -> Option<&Arc<HandlerLimit>> {
         Some(&self.limit)
-    }
-}
-
-impl Drop for WaitingLen<'_> {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.len, Relaxed);
     }
 }

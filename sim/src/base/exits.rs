@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::ffi::c_int;
 use std::io::Write as _;
+use std::mem::DropGuard;
 use std::sync::Once;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
@@ -26,25 +27,16 @@ thread_local! {
     static HOST: Cell<Option<HostId>> = const { Cell::new(None) };
 }
 
-/// A guard that forbids exits until it is dropped.
-pub(crate) struct NoExit {
-    previous: Option<u64>,
-}
+/// Forbids exits in the run of `seed`, until the returned guard is dropped.
+pub(crate) fn forbid(seed: u64) -> impl Drop {
+    install_handler();
+    PROCESS_ID.store(std::process::id(), Ordering::SeqCst);
+    RUNS.fetch_add(1, Ordering::SeqCst);
 
-impl NoExit {
-    pub(crate) fn begin(seed: u64) -> Self {
-        install_handler();
-        PROCESS_ID.store(std::process::id(), Ordering::SeqCst);
-        RUNS.fetch_add(1, Ordering::SeqCst);
-        Self { previous: SEED.replace(Some(seed)) }
-    }
-}
-
-impl Drop for NoExit {
-    fn drop(&mut self) {
-        SEED.set(self.previous);
+    DropGuard::new(SEED.replace(Some(seed)), |previous| {
+        SEED.set(previous);
         RUNS.fetch_sub(1, Ordering::SeqCst);
-    }
+    })
 }
 
 /// Attributes an exit on this thread to `host`, or to the story for `None`.

@@ -20,6 +20,7 @@ pub mod overrides;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 use std::thread::LocalKey;
 use std::time::Duration;
@@ -226,15 +227,7 @@ pub(crate) fn longest_sleep() -> Option<Sleep> {
 }
 
 fn with_flag<T>(flag: &'static LocalKey<Cell<bool>>, value: bool, work: impl FnOnce() -> T) -> T {
-    struct Restore(&'static LocalKey<Cell<bool>>, bool);
-
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            self.0.set(self.1);
-        }
-    }
-
-    let _restore = Restore(flag, flag.replace(value));
+    let _restore = DropGuard::new(flag.replace(value), |outer| flag.set(outer));
     work()
 }
 

@@ -1,6 +1,7 @@
 //! [`Handles`]: the values that a test's program or `boot` function returns on each host.
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 
 use chinwag::Node;
@@ -24,19 +25,6 @@ struct Entry<T> {
     process: Option<Process>,
     /// The value, unless it was taken.
     value: Option<T>,
-}
-
-/// A guard whose drop drops the value of `host`.
-pub(super) struct ValueGuard<T> {
-    handles: Handles<T>,
-    host: HostId,
-}
-
-impl<T> Drop for ValueGuard<T> {
-    fn drop(&mut self) {
-        let old = lock(&self.handles.by_host).remove(&self.host);
-        drop(old);
-    }
 }
 
 /// The process to which a value belongs.
@@ -79,8 +67,12 @@ impl<T> Handles<T> {
         drop(old);
     }
 
-    pub(super) fn guard(&self, host: HostId) -> ValueGuard<T> {
-        ValueGuard { handles: self.clone(), host }
+    /// Returns a guard whose drop drops the value of `host`.
+    pub(super) fn guard(&self, host: HostId) -> impl Drop + use<T> {
+        DropGuard::new(self.clone(), move |handles| {
+            let old = lock(&handles.by_host).remove(&host);
+            drop(old);
+        })
     }
 
     pub(super) fn has(&self, host: HostId) -> bool {

@@ -24,7 +24,7 @@ use super::token::{Token, Without};
 use super::world::{ClusterOrder, WAIT_MAX, World};
 use crate::base::choices::{Choices, Seeded};
 use crate::base::deadline::Deadline;
-use crate::base::exits::NoExit;
+use crate::base::exits;
 use crate::base::host::HostId;
 use crate::base::panics::{Panic, caught, inherit_quietness};
 use crate::base::pool::isolated;
@@ -122,7 +122,7 @@ fn run_in<F: Future<Output = ()>>(
     let begun = caught(|| {
         let mut story: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(story(world.clone()));
         // The call above is still the test's own code. Simulated code begins with the first poll.
-        _no_exit = Some(NoExit::begin(input.token.seed));
+        _no_exit = Some(exits::forbid(input.token.seed));
 
         let mut poll = || story.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let mut polled = poll();

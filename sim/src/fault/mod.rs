@@ -19,8 +19,7 @@ use std::time::Duration;
 pub(crate) use chaos::{Action, OfChaos};
 pub use chaos::{Chaos, FaultKind};
 #[cfg(test)]
-pub(crate) use families::FAMILIES;
-pub(crate) use families::ODD_FAMILIES;
+pub(crate) use families::{FAMILIES, ODD_FAMILIES};
 pub(crate) use host::Scheduled;
 pub use host::{DiskFault, HostFault};
 pub(crate) use mistakes::{Concern, Mistake};

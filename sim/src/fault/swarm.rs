@@ -6,7 +6,7 @@ mod odd;
 
 use std::time::Duration;
 
-pub use odd::{odd_families, plan as odd};
+pub use odd::plan as odd;
 
 use crate::base::choices::{Choices, Key, Odds, Site};
 use crate::base::clock::nanos;

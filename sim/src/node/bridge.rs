@@ -10,6 +10,7 @@ mod event_loop;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -46,16 +47,8 @@ impl Owner {
     }
 
     fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
-        struct Exit;
-
-        impl Drop for Exit {
-            fn drop(&mut self) {
-                CURRENT.set(None);
-            }
-        }
-
         CURRENT.set(Some(self.clone()));
-        let _exit = Exit;
+        let _exit = DropGuard::new((), |()| CURRENT.set(None));
         work()
     }
 }

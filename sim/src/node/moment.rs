@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::fmt;
+use std::mem::DropGuard;
 use std::time::Duration;
 
 thread_local! {
@@ -44,15 +45,7 @@ impl Moment {
 
     /// Runs `work` inside the `sim` tracing span, with this moment as the current one.
     pub(crate) fn enter<T>(self, work: impl FnOnce() -> T) -> T {
-        struct Restore(Option<Moment>);
-
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                CURRENT.set(self.0);
-            }
-        }
-
-        let _restore = Restore(CURRENT.replace(Some(self)));
+        let _restore = DropGuard::new(CURRENT.replace(Some(self)), |outer| CURRENT.set(outer));
         let Self { seed, host, time } = self;
         // The span has the error level, so that it is enabled whenever any log line is. It has no
         // parent, so that a host's lines do not inherit the spans of the test.

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::future::pending;
+use std::mem::DropGuard;
 use std::sync::{Arc, Weak};
 
 use chinwag::__private::simulated::{Observer, Stall, install_observer};
@@ -43,15 +44,7 @@ impl Scope {
 
     /// Runs `work` in this scope.
     pub(super) fn enter<T>(self, work: impl FnOnce() -> T) -> T {
-        struct Restore(Option<Scope>);
-
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                Scope::replace(self.0.take());
-            }
-        }
-
-        let _restore = Restore(Self::replace(Some(self)));
+        let _restore = DropGuard::new(Self::replace(Some(self)), |outer| _ = Self::replace(outer));
         work()
     }
 }

@@ -15,8 +15,7 @@ use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::minimise::Parts as _;
 use chinwag_sim::__internals::base::repeat::Twice;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_sim::__internals::fault::swarm::odd_families;
-use chinwag_sim::__internals::fault::{FAMILIES, Plan};
+use chinwag_sim::__internals::fault::{FAMILIES, ODD_FAMILIES, Plan};
 use chinwag_sim::fault::Fault;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -48,7 +47,7 @@ fn two_hundred_seeds_of_the_odd_swarm_hold_and_reach_everything() {
     let found = search(&odd, 0..200, 2, Twice::Some, 1, &|_: u64| {});
     let failure = found.failures.first().map(|(seed, outcome)| (seed, outcome.failure.clone()));
     assert_eq!(failure, None, "seed and what it violated");
-    assert_eq!(found.unreached(&odd_families()), Vec::<&str>::new());
+    assert_eq!(found.unreached(&ODD_FAMILIES), Vec::<&str>::new());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! [`Counted`]: a runtime wrapper that counts live tasks.
 
 use std::io;
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,14 +30,10 @@ impl Counted {
 
 impl Runtime for Counted {
     fn spawn(&self, task: BoxFuture<()>) {
-        struct Ends(Arc<AtomicUsize>);
-        impl Drop for Ends {
-            fn drop(&mut self) {
-                self.0.fetch_sub(1, Ordering::SeqCst);
-            }
-        }
         self.tasks.fetch_add(1, Ordering::SeqCst);
-        let ends = Ends(self.tasks.clone());
+        let ends = DropGuard::new(self.tasks.clone(), |tasks| {
+            tasks.fetch_sub(1, Ordering::SeqCst);
+        });
         self.runtime.spawn(Box::pin(async move {
             // The guard is dropped last, so the count includes the task until its state is freed.
             let _ends = ends;

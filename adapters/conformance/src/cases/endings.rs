@@ -3,6 +3,7 @@
 //! These cases drop their host, so they run with [`run_ending`](crate::run_ending).
 
 use std::cell::Cell;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::task::Waker;
@@ -29,19 +30,13 @@ pub fn a_task_runs_or_is_dropped_after_its_host_has_ended(make: MakeHost<'_>) {
     thread_local! {
         static IS_WAKING: Cell<bool> = const { Cell::new(false) };
     }
-    /// Sends at its drop whether that happens inside the waker.
-    struct Guard(mpsc::Sender<bool>);
-    impl Drop for Guard {
-        fn drop(&mut self) {
-            _ = self.0.send(IS_WAKING.get());
-        }
-    }
     let host = make();
     let steps = Arc::new(Tally::default());
     let own_steps = steps.clone();
-    let (sender, dropped) = mpsc::channel();
+    let (sender, dropped) = mpsc::channel::<bool>();
     host.runtime().spawn(Box::pin(async move {
-        let _guard = Guard(sender);
+        // Sends at its drop whether that happens inside the waker.
+        let _guard = DropGuard::new(sender, |sender| _ = sender.send(IS_WAKING.get()));
         own_steps.add();
         own_steps.reaches(2).await;
     }));

@@ -1,6 +1,7 @@
 //! Starting and stopping a node, and the release of its resources.
 
 use std::io::{self, ErrorKind};
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -78,8 +79,7 @@ pub async fn shutdown_waits_for_every_task(host: &dyn Host) {
     // This task spawns another one when it is dropped.
     let held = file.clone();
     let weak = node.downgrade();
-    let starts = OnDrop(move || {
-        let held = held.clone();
+    let starts = DropGuard::new(held, move |held| {
         if let Some(node) = weak.upgrade() {
             node.spawn(async move { drop(held) });
         }
@@ -111,14 +111,6 @@ pub async fn shutdown_waits_for_every_task(host: &dyn Host) {
         }
     });
     eventually(&*host.runtime(), || Arc::strong_count(&file) == 1).await;
-}
-
-struct OnDrop<F: FnMut()>(F);
-
-impl<F: FnMut()> Drop for OnDrop<F> {
-    fn drop(&mut self) {
-        (self.0)();
-    }
 }
 
 /// Dropping the last handle ends all tasks and frees all sockets, even with calls in flight.

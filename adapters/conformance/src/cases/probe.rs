@@ -1,6 +1,7 @@
 //! The service under test, and clusters of nodes that have it.
 
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,13 +100,7 @@ impl Handler<Echo> for Probe {
 
 impl Handler<Hang> for Probe {
     async fn handle(&self, _: &Context, _: View<Hang>) -> Result<(), Status> {
-        struct Dropped<'a>(&'a Tally);
-        impl Drop for Dropped<'_> {
-            fn drop(&mut self) {
-                self.0.add();
-            }
-        }
-        let _dropped = Dropped(&self.dropped);
+        let _dropped = DropGuard::new(&*self.dropped, |dropped| dropped.add());
         self.begun.add();
         std::future::pending().await
     }

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::task::{Poll, Waker};
@@ -127,18 +128,12 @@ pub async fn a_task_that_is_always_ready_starves_nobody(host: &dyn Host) {
 
 /// After a task panics, other tasks keep running and new ones can be spawned.
 pub async fn a_task_that_panics_ends_alone(host: &dyn Host) {
-    struct Dropped(Arc<Tally>);
-    impl Drop for Dropped {
-        fn drop(&mut self) {
-            self.0.add();
-        }
-    }
     let runtime = host.runtime();
     let dropped = Arc::new(Tally::default());
     let go_on = Arc::new(Tally::default());
     let waiting = go_on.clone();
     let other = spawn(&*runtime, async move { waiting.reaches(1).await });
-    let guard = Dropped(dropped.clone());
+    let guard = DropGuard::new(dropped.clone(), |dropped| dropped.add());
     runtime.spawn(Box::pin(async move {
         let _guard = guard;
         yield_now().await;

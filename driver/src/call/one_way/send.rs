@@ -122,7 +122,7 @@ impl Target {
             match offer {
                 Some(Offer::Accepted) => return Ok(()),
                 Some(Offer::Unfit(error)) => {
-                    return Err(self.unfit(unaccepted.into_message(), error));
+                    return Err(self.unfit(unaccepted.take(), error));
                 }
                 Some(_) => return Err(self.queue_full(false)),
                 None => {}
@@ -192,7 +192,7 @@ impl Target {
             match offer {
                 Some(Offer::Accepted) => return Ok(()),
                 Some(Offer::Unfit(error)) => {
-                    return Err(self.unfit(unaccepted.into_message(), error));
+                    return Err(self.unfit(unaccepted.take(), error));
                 }
                 Some(Offer::Full) => return Err(self.queue_full(true)),
                 // The channel has closed, or the sender has lost its place. It starts again, within

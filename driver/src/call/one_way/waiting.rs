@@ -96,11 +96,7 @@ impl<'a> UnacceptedMessage<'a> {
         self.message.as_ref().expect(Self::OWNED)
     }
 
-    pub(super) fn into_message(mut self) -> Message {
-        self.take()
-    }
-
-    fn take(&mut self) -> Message {
+    pub(super) fn take(&mut self) -> Message {
         self.message.take().expect(Self::OWNED)
     }
 

@@ -263,10 +263,8 @@ impl<'a> Serializer for Scanner<'a> {
 
     fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Result<(), Error> {
         let position = self.deeper(1)?;
-        value.serialize(Scanner::new(
-            self.fragile,
-            Position { somes: position.somes + 1, ..position },
-        ))
+        let position = Position { somes: position.somes + 1, ..position };
+        value.serialize(Scanner::new(self.fragile, position))
     }
 
     fn serialize_unit(mut self) -> Result<(), Error> {

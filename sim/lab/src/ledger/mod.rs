@@ -6,6 +6,7 @@ mod clear;
 mod watch;
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
@@ -113,13 +114,15 @@ impl Ledger {
 
     /// Records and checks that a handler on `host` begins call `id`. The handler holds the returned
     /// guard while it runs. `is_offered` says whether the host still offers the service.
-    pub(crate) fn runs(&self, id: u64, host: HostId, is_offered: bool) -> Running {
+    pub(crate) fn runs(&self, id: u64, host: HostId, is_offered: bool) -> impl Drop + use<> {
         let mut books = lock(&self.books);
         *books.running.entry(host).or_default() += 1;
         books.watched.moves(id);
         let checked = books.runs(id, host, is_offered);
         books.note(checked);
-        Running { ledger: self.clone(), host }
+        DropGuard::new(self.clone(), move |ledger| {
+            *lock(&ledger.books).running.entry(host).or_default() -= 1;
+        })
     }
 
     /// Sets whether a fault corrupts datagrams in this run. If so, the ledger does not check which
@@ -326,18 +329,6 @@ impl Pieces {
         if self.count > 0 {
             lock(&self.ledger.books).calls.streams += 1;
         }
-    }
-}
-
-/// A guard that counts a handler as running on `host` until it is dropped.
-pub(crate) struct Running {
-    ledger: Ledger,
-    host: HostId,
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        *lock(&self.ledger.books).running.entry(self.host).or_default() -= 1;
     }
 }
 

@@ -14,8 +14,7 @@ use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::digest;
 use chinwag_sim::__internals::checker::counters::EVENT_NAMES;
 use chinwag_sim::__internals::checker::{Oracle, Violation};
-use chinwag_sim::__internals::fault::FAMILIES;
-use chinwag_sim::__internals::fault::swarm::odd_families;
+use chinwag_sim::__internals::fault::{FAMILIES, ODD_FAMILIES};
 
 use crate::search::run::{Failure, Faults, RunOutcome, Scenario, run};
 
@@ -137,7 +136,7 @@ impl Search {
     pub fn unreached_of(&self, faults: &Faults) -> Vec<&'static str> {
         match faults {
             Faults::Swarm(None) => self.unreached(&FAMILIES),
-            Faults::Odd(None) => self.unreached(&odd_families()),
+            Faults::Odd(None) => self.unreached(&ODD_FAMILIES),
             _ => Vec::new(),
         }
     }

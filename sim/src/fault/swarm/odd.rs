@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Draw, MILLI, SECOND};
 use crate::base::choices::Choices;
 use crate::base::time::SimTime;
-use crate::fault::{Addresses, Answers, Fault, ODD_FAMILIES, Plan, Timed};
+use crate::fault::{Addresses, Answers, Fault, Plan, Timed};
 
 /// The offset of this swarm's family numbers, which keeps them apart from the ordinary swarm's.
 const FAMILY_FIRST: u32 = 100;
@@ -23,11 +23,6 @@ pub fn plan(choices: &mut dyn Choices, nodes: usize, span: Duration) -> Plan {
     draw.impostors();
     draw.descriptors();
     Plan { faults: draw.faults }
-}
-
-/// Returns the names of the fault families that only the odd swarm draws.
-pub fn odd_families() -> Vec<&'static str> {
-    ODD_FAMILIES.to_vec()
 }
 
 impl Draw<'_> {
@@ -137,6 +132,7 @@ mod tests {
 
     use super::*;
     use crate::base::choices::{Seeded, Tape};
+    use crate::fault::ODD_FAMILIES;
 
     #[test]
     fn benign_choices_plan_nothing() {
