@@ -10,7 +10,7 @@ use chinwag_lab::checker::watched_by;
 use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run};
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
+use chinwag_sim::__internals::checker::counters::EVENT_NAMES;
 use chinwag_sim::__internals::fault::{FAMILIES, ODD_FAMILIES, Plan};
 use chinwag_sim::fault::Fault;
 
