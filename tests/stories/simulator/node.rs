@@ -50,7 +50,10 @@ fn where_nothing_goes_wrong_calls_fail_only_as_their_users_have_it() {
     held(&outcome);
     let calls = outcome.calls.expect("there is a workload");
     assert_eq!(calls.never_ran, calls.unknown, "a guest that was away: {calls:?}");
-    assert_eq!((calls.peer_gone, outcome.false_suspicions, outcome.tally.emitted[0]), (0, 0, 20));
+    assert_eq!(
+        (calls.peer_gone, outcome.false_suspicions, outcome.counters.emitted[0]),
+        (0, 0, 20)
+    );
 }
 
 #[test]
@@ -60,7 +63,7 @@ fn a_crash_ends_the_calls_to_it_and_the_node_is_called_again_when_it_is_back() {
     let outcome =
         run(&with(Plan::default().with(Duration::from_secs(8), Duration::from_secs(18), crash)));
     held(&outcome);
-    assert_eq!(outcome.tally.emitted[3], 4, "the others declare it dead");
+    assert_eq!(outcome.counters.emitted[3], 4, "the others declare it dead");
     assert!(
         outcome.calls.is_some_and(|calls| calls.peer_gone + calls.never_ran > 0),
         "{:?}",

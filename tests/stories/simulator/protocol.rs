@@ -97,7 +97,7 @@ fn a_crash_is_noticed_by_all_and_nobody_else_dies() {
     let [detection] = outcome.detections[..] else { panic!("one crash: {:?}", outcome.detections) };
     // Detection is fast, because the crashed node's host refuses connections (§4.15).
     assert!(detection.last.is_some_and(|last| last < SECOND / 10), "{detection:?}");
-    assert_eq!(outcome.tally.emitted[3], 7, "reported by each of the seven others");
+    assert_eq!(outcome.counters.emitted[3], 7, "reported by each of the seven others");
 }
 
 #[test]

@@ -77,11 +77,11 @@ impl SetUp {
         for emitted in ["joined", "suspected", "recovered", "died", "updated"] {
             let at = EVENT_NAMES.iter().position(|name| *name == emitted).expect("a known name");
             assert!(
-                outcome.tally.emitted[at] > 0,
+                outcome.counters.emitted[at] > 0,
                 "{emitted} is reached, so that a defect in it can show"
             );
         }
-        assert!(outcome.tally.broadcasts > 0);
+        assert!(outcome.counters.broadcasts > 0);
         outcome
     }
 
