@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
-use std::mem::DropGuard;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -280,13 +279,29 @@ impl Seeds {
     }
 }
 
-fn spawn_lookup(node: &Arc<NodeState>, number: u64, name: &str, source: &Source, now: Instant) {
-    // The guard posts the result to the node's task, even if the look-up panics or is cancelled.
-    let mut pending = DropGuard::new((node.clone(), None::<Answer>), move |(node, result)| {
-        let gone = || Err(io::Error::other("its look-up ended without an answer"));
-        node.inbox.post_lookup(number, result.unwrap_or_else(gone));
-    });
+/// A guard that posts a look-up's result to the node task's inbox when dropped. If the look-up
+/// panicked or was cancelled, it posts an error.
+struct Pending {
+    node: Arc<NodeState>,
+    number: u64,
+    answer: Option<Answer>,
+}
 
+impl Pending {
+    fn end(mut self, answer: Answer) {
+        self.answer = Some(answer);
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let gone = || Err(io::Error::other("its look-up ended without an answer"));
+        self.node.inbox.post_lookup(self.number, self.answer.take().unwrap_or_else(gone));
+    }
+}
+
+fn spawn_lookup(node: &Arc<NodeState>, number: u64, name: &str, source: &Source, now: Instant) {
+    let pending = Pending { node: node.clone(), number, answer: None };
     let name = name.to_owned();
     let source = source.clone();
     let mut alarm = Alarm::new(&*node.runtime);
@@ -294,13 +309,12 @@ fn spawn_lookup(node: &Arc<NodeState>, number: u64, name: &str, source: &Source,
     OwnedTask::spawn(
         node,
         Box::pin(async move {
-            let (node, result) = &mut *pending;
-            let answer = alarm.race(ends, source.addresses(&*node.runtime, &name)).await;
-            *result = Some(answer.unwrap_or_else(|| {
+            let runtime = pending.node.runtime.clone();
+            let answer = alarm.race(ends, source.addresses(&*runtime, &name)).await;
+            pending.end(answer.unwrap_or_else(|| {
                 let text = format!("its look-up was not answered in {LOOKUP_TIMEOUT:?}");
                 Err(io::Error::new(io::ErrorKind::TimedOut, text))
             }));
-            drop(pending);
         }),
     );
 }
