@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::rpc::channel::{
-    Arrival, Carrier, Channel, Group, Intake, Label, Message, QueuePlace, Records, Standing,
+    Arrival, Carrier, Channel, Group, Intake, Label, Message, Records, SenderPlace, Standing,
 };
 use chinwag_core::clock::SharedHlc;
 use chinwag_core::id::{Epoch, NodeId};
@@ -60,7 +60,7 @@ struct Wire {
 struct SendingEnd {
     channel: Channel,
     wire: Option<usize>,
-    waiting: Vec<(QueuePlace, usize)>,
+    waiting: Vec<(SenderPlace, usize)>,
     /// The number below which all messages were checked.
     checked: u64,
 }

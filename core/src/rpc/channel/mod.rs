@@ -25,7 +25,7 @@ pub use intake::{Arrival, Intake};
 pub use message::{Message, StoredName};
 pub use records::Records;
 pub use sender::{Carrier, Channel, DIAL_PAUSE, Lost};
-pub use sender_queue::{Group, QueuePlace, Standing};
+pub use sender_queue::{Group, SenderPlace, Standing};
 
 pub use crate::rpc::wire::numbered::{Label, MailboxId, Origin, Receipt, Token};
 

@@ -10,7 +10,7 @@ use core::time::Duration;
 use super::kept::{Entry, Kept};
 use super::message::{Load, Message, StoredName};
 use super::send_window::SendWindow;
-use super::sender_queue::{Group, QueuePlace, SenderQueue, Standing};
+use super::sender_queue::{Group, SenderPlace, SenderQueue, Standing};
 use crate::id::NodeId;
 use crate::rpc::connection::Connection;
 use crate::rpc::types::config::Config;
@@ -169,7 +169,12 @@ impl<N: StoredName> Channel<N> {
 
     /// Adds the sender of `message` to the queue of senders that wait for capacity, and returns its
     /// place. Returns `None` if the waiting bytes would exceed `waiting_len_max`.
-    pub fn join(&mut self, now: Instant, group: Group, message: &Message<N>) -> Option<QueuePlace> {
+    pub fn join(
+        &mut self,
+        now: Instant,
+        group: Group,
+        message: &Message<N>,
+    ) -> Option<SenderPlace> {
         let load = message.load();
         self.may_wait(load).then(|| {
             self.wake(now);
@@ -179,24 +184,24 @@ impl<N: StoredName> Channel<N> {
 
     /// Returns the state of a waiting sender: whether capacity is reserved, and whether it may use
     /// it.
-    pub fn standing(&self, place: QueuePlace) -> Standing {
+    pub fn standing(&self, place: SenderPlace) -> Standing {
         self.senders.standing(place)
     }
 
     /// Returns whether an earlier sender of the same group is still waiting.
-    pub fn is_behind(&self, place: QueuePlace) -> bool {
+    pub fn is_behind(&self, place: SenderPlace) -> bool {
         self.senders.is_behind(place)
     }
 
     /// Asks for the place to be returned by [`take_promoted`](Self::take_promoted) when it is no
     /// longer [behind](Self::is_behind), when a connection is usable again, or when it becomes
     /// void.
-    pub fn park(&mut self, place: QueuePlace) {
+    pub fn park(&mut self, place: SenderPlace) {
         self.senders.park(place);
     }
 
     /// Removes a sender from the queue of waiting senders, and frees the capacity reserved for it.
-    pub fn leave(&mut self, place: QueuePlace) {
+    pub fn leave(&mut self, place: SenderPlace) {
         self.senders.leave(place);
     }
 
@@ -476,7 +481,7 @@ impl<N: StoredName> Channel<N> {
 
     /// Takes the [parked](Self::park) places whose senders must be woken to check their standing
     /// again.
-    pub fn take_promoted(&mut self) -> Vec<QueuePlace> {
+    pub fn take_promoted(&mut self) -> Vec<SenderPlace> {
         core::mem::take(&mut self.senders.promoted)
     }
 
@@ -493,7 +498,7 @@ impl<N: StoredName> Channel<N> {
     }
 
     /// Returns the number of the first place that may still wait for capacity. All earlier places
-    /// have had capacity reserved, or are void. See [`QueuePlace::number`].
+    /// have had capacity reserved, or are void. See [`SenderPlace::number`].
     pub const fn called(&self) -> u64 {
         self.senders.called()
     }

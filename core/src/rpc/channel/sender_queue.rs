@@ -29,9 +29,9 @@ pub struct Group(pub u64);
 
 /// A sender's place in the queue of senders that wait for capacity in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueuePlace(u64);
+pub struct SenderPlace(u64);
 
-impl QueuePlace {
+impl SenderPlace {
     /// Returns the value that [`Channel::called`](super::Channel::called) must reach before the
     /// sender has to check its [`Standing`]. The value is unique within the channel.
     pub const fn number(self) -> u64 {
@@ -39,7 +39,7 @@ impl QueuePlace {
     }
 }
 
-/// The state of a [`QueuePlace`].
+/// The state of a [`SenderPlace`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// There is no capacity for the sender yet.
@@ -80,7 +80,7 @@ pub(super) struct SenderQueue {
     last_of_group: HashMap<u64, u64, Hasher>,
     /// Places of waiting senders that the driver must wake, so that they check again whether they
     /// may send.
-    pub(super) promoted: Vec<QueuePlace>,
+    pub(super) promoted: Vec<SenderPlace>,
     /// Whether no connection takes new messages, so that senders cannot use their reserved
     /// capacity.
     is_suspended: bool,
@@ -129,11 +129,11 @@ impl SenderQueue {
 
     /// Returns whether an earlier sender of the same group (senders whose messages keep their
     /// order) is still in the queue. Returns `false` if `place` is not in it.
-    pub(super) fn is_behind(&self, place: QueuePlace) -> bool {
+    pub(super) fn is_behind(&self, place: SenderPlace) -> bool {
         self.waiters.get(&place.0).is_some_and(|waiter| waiter.earlier.is_some())
     }
 
-    pub(super) fn park(&mut self, place: QueuePlace) {
+    pub(super) fn park(&mut self, place: SenderPlace) {
         if let Some(waiter) = self.waiters.get_mut(&place.0) {
             waiter.is_parked = true;
         }
@@ -149,12 +149,12 @@ impl SenderQueue {
             for place in self.oldest..self.called {
                 let Some(waiter) = self.waiters.get_mut(&place) else { continue };
                 waiter.called_at = now;
-                self.promoted.extend(take(&mut waiter.is_parked).then_some(QueuePlace(place)));
+                self.promoted.extend(take(&mut waiter.is_parked).then_some(SenderPlace(place)));
             }
         }
     }
 
-    pub(super) fn join(&mut self, group: Group, load: Load, mark: Load) -> QueuePlace {
+    pub(super) fn join(&mut self, group: Group, load: Load, mark: Load) -> SenderPlace {
         let place = self.next;
         let earlier = self.last_of_group.insert(group.0, place);
         if let Some(earlier) = earlier {
@@ -167,10 +167,10 @@ impl SenderQueue {
         self.len += load.held_len();
         self.uncalled += 1;
         self.next += 1;
-        QueuePlace(place)
+        SenderPlace(place)
     }
 
-    pub(super) fn leave(&mut self, place: QueuePlace) {
+    pub(super) fn leave(&mut self, place: SenderPlace) {
         let Some(waiter) = self.waiters.remove(&place.0) else { return };
         self.len -= waiter.load.held_len();
         if place.0 < self.called {
@@ -205,7 +205,7 @@ impl SenderQueue {
                 let waiter = self.neighbour(later);
                 waiter.earlier = earlier;
                 if earlier.is_none() && take(&mut waiter.is_parked) {
-                    self.promoted.push(QueuePlace(later));
+                    self.promoted.push(SenderPlace(later));
                 }
             }
         }
@@ -215,7 +215,7 @@ impl SenderQueue {
         self.waiters.get_mut(&place).expect("a group's list links only waiters")
     }
 
-    pub(super) fn standing(&self, place: QueuePlace) -> Standing {
+    pub(super) fn standing(&self, place: SenderPlace) -> Standing {
         match self.waiters.get(&place.0) {
             None => Standing::Void,
             Some(_) if place.0 >= self.called => Standing::Waiting,
@@ -252,7 +252,7 @@ impl SenderQueue {
     pub(super) fn lapse(&mut self, now: Instant) -> bool {
         let count = self.waiters.len();
         while self.lapses_at().is_some_and(|at| at <= now) {
-            self.leave(QueuePlace(self.oldest));
+            self.leave(SenderPlace(self.oldest));
         }
         self.waiters.len() < count
     }
@@ -263,7 +263,7 @@ impl SenderQueue {
         let mut promoted = take(&mut self.promoted);
         let is_parked =
             |place: &u64| self.waiters.get(place).is_some_and(|waiter| waiter.is_parked);
-        promoted.extend((self.oldest..self.next).filter(is_parked).map(QueuePlace));
+        promoted.extend((self.oldest..self.next).filter(is_parked).map(SenderPlace));
         let next = self.next;
         *self = Self { oldest: next, next, called: next, promoted, ..Self::default() };
     }
@@ -279,7 +279,7 @@ mod tests {
     fn s5_6_1_senders_that_leave_in_any_order_keep_the_others_in_line() {
         let mut queue = SenderQueue::default();
         let mut rng = Rng::new(1);
-        let mut model: Vec<(QueuePlace, Group, bool)> = Vec::new();
+        let mut model: Vec<(SenderPlace, Group, bool)> = Vec::new();
         let none = Load::default();
         for _ in 0..3000 {
             match rng.below(5) {

@@ -35,7 +35,7 @@ impl Local {
         Self { channel, intake: Intake::default() }
     }
 
-    fn join(&mut self, len: usize) -> QueuePlace {
+    fn join(&mut self, len: usize) -> SenderPlace {
         let place = self.channel.join(at(0).mono, GROUP, &message(len)).expect("nothing is shed");
         self.channel.pump(at(0), &mut Carrier::Local);
         place

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chinwag_core::__driver::rpc::channel::{Message, QueuePlace};
+use chinwag_core::__driver::rpc::channel::{Message, SenderPlace};
 use chinwag_core::id::Epoch;
 use chinwag_core::rpc::{Code, MailboxId, MethodName, RequestError, Shape, Status};
 use chinwag_core::time::Now;
@@ -163,7 +163,7 @@ impl Target {
         began: Now,
         mailbox: MailboxId,
         unaccepted: UnacceptedMessage<'a>,
-        joined: Option<(Arc<SharedChannel>, QueuePlace)>,
+        joined: Option<(Arc<SharedChannel>, SenderPlace)>,
     ) -> Boxed<'a, Result<(), Status>> {
         Box::pin(self.send_slowly(began, mailbox, unaccepted, joined))
     }
@@ -175,7 +175,7 @@ impl Target {
         began: Now,
         mailbox: MailboxId,
         mut unaccepted: UnacceptedMessage<'_>,
-        mut joined: Option<(Arc<SharedChannel>, QueuePlace)>,
+        mut joined: Option<(Arc<SharedChannel>, SenderPlace)>,
     ) -> Result<(), Status> {
         let patience = self.patience(began.mono);
         loop {

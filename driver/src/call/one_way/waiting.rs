@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chinwag_core::__driver::rpc::channel::{
-    Carrier, Channel, Group, Message, QueuePlace, Standing,
+    Carrier, Channel, Group, Message, SenderPlace, Standing,
 };
 use chinwag_core::rpc::{Code, RequestError, Status};
 use chinwag_core::time::{Instant, Now};
@@ -48,7 +48,7 @@ pub(super) enum Offer {
 pub(super) enum Entry {
     Accepted,
     /// The sender has a place in the queue of senders.
-    Joined(Arc<SharedChannel>, QueuePlace),
+    Joined(Arc<SharedChannel>, SenderPlace),
 }
 
 /// The time limits of a one-way send or a flush that waits for the receiver.
@@ -66,7 +66,7 @@ pub(super) struct Patience {
 struct QueuedSender<'a> {
     shared_channel: &'a SharedChannel,
     runtime: &'a dyn Runtime,
-    place: QueuePlace,
+    place: SenderPlace,
     has_left: bool,
     has_parked: bool,
     /// Whether, at the last check, this handler could not queue its message because an earlier
@@ -204,7 +204,7 @@ impl Target {
         shared_channel: &SharedChannel,
         unaccepted: &mut UnacceptedMessage<'_>,
         patience: Patience,
-        joined: Option<QueuePlace>,
+        joined: Option<SenderPlace>,
     ) -> Result<Option<Offer>, Status> {
         let runtime = &*self.shared.node.runtime;
         let place = match joined {

@@ -108,7 +108,7 @@ impl SharedChannel {
         self.with_record(now, by, None, change)
     }
 
-    /// Does the same as [`with`](Self::with), and records in `record` the messages that `change`
+    /// Does the same as [`with`](Self::with), and notes in `record` the messages that `change`
     /// adds.
     #[inline]
     pub(crate) fn with_record<R>(

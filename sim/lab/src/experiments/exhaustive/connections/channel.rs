@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use chinwag_core::__driver::ConnectionExt;
 use chinwag_core::__driver::rpc::channel::{
-    Arrival, Carrier, Channel, Group, Intake, Label, Message, QueuePlace, Records, Standing,
+    Arrival, Carrier, Channel, Group, Intake, Label, Message, Records, SenderPlace, Standing,
 };
 use chinwag_core::rpc::{Config, Connection, Fingerprint, Headers, MailboxId, MethodName};
 use chinwag_core::time::{Instant, Now};
@@ -24,7 +24,7 @@ pub(super) struct ChannelSender {
     /// wake-up leaves the channel stuck.
     is_task_woken: bool,
     /// The waiting senders, oldest first, each with the `len` and `is_dropped` of its message.
-    waiting: VecDeque<(QueuePlace, usize, bool)>,
+    waiting: VecDeque<(SenderPlace, usize, bool)>,
     has_lost: bool,
 }
 
