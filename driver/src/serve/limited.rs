@@ -4,6 +4,7 @@
 //! A call is *decided* when it stops waiting: its handler may run, or it is refused.
 
 use std::future::{Future, poll_fn};
+use std::mem::DropGuard;
 use std::num::NonZeroUsize;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -12,7 +13,7 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use chinwag_core::__driver::drain::Phase;
-use chinwag_core::__driver::rpc::{Admission, GUEST_SHARE_DIVISOR, HandlerQueue};
+use chinwag_core::__driver::rpc::{GUEST_SHARE_DIVISOR, HandlerQueue, HandlerState};
 use chinwag_core::id::NodeId;
 use chinwag_core::rng::mix;
 use chinwag_core::rpc::{CallId, Code, Priority, Status};
@@ -58,12 +59,6 @@ pub(super) struct HandlerPermit {
 pub(super) struct Limited {
     pub(super) method: Arc<dyn RegisteredMethod>,
     pub(super) limit: Arc<HandlerLimit>,
-}
-
-/// A guard that subtracts the bytes of one waiting call from a total when dropped.
-struct WaitingLen<'a> {
-    total: &'a AtomicUsize,
-    len: usize,
 }
 
 impl HandlerLimit {
@@ -121,15 +116,15 @@ impl HandlerPermit {
         self.is_finished = true;
     }
 
-    pub(super) fn is(&self, admission: Admission) -> bool {
-        lock(&self.limit.queue).admission(self.call) == Some(admission)
+    pub(super) fn is(&self, state: HandlerState) -> bool {
+        lock(&self.limit.queue).state(self.call) == Some(state)
     }
 
     /// Waits until the handler may run, or the call is refused.
     pub(super) fn decided(&self) -> impl Future<Output = ()> + Unpin {
         poll_fn(|cx| {
             self.limit.waiting.insert(Some(self.call.slot() as u64), cx.waker());
-            if self.is(Admission::Waiting) { Poll::Pending } else { Poll::Ready(()) }
+            if self.is(HandlerState::Waiting) { Poll::Pending } else { Poll::Ready(()) }
         })
     }
 
@@ -194,7 +189,7 @@ impl Limited {
         };
 
         let permit = self.limit.join(shared, caller, method, request.deadline, request.priority);
-        if permit.is(Admission::Waiting) {
+        if permit.is(HandlerState::Waiting) {
             // Waiting calls hold their requests in memory, so their bytes are limited.
             let len_max = node.budget.max() / 4;
             let (total, len_max, why) = if caller.proof.is_confined() {
@@ -208,14 +203,14 @@ impl Limited {
                 )
             };
             let len = (body_len + request.attachments.bytes_len()).max(WAITING_LEN_MIN);
-            let _waiting = WaitingLen { total, len };
+            let _waiting = DropGuard::new(len, move |len| _ = total.fetch_sub(len, Relaxed));
             if total.fetch_add(len, Relaxed) > len_max {
                 return Err(refusal(why));
             }
             permit.decided_in_time(node).await;
         }
 
-        if permit.is(Admission::Refused) {
+        if permit.is(HandlerState::Refused) {
             return Err(refusal("and the call has too little time left to wait any longer"));
         }
         Ok(permit)
@@ -256,11 +251,5 @@ impl RegisteredMethod for Limited {
 
     fn limit(&self) -> Option<&Arc<HandlerLimit>> {
         Some(&self.limit)
-    }
-}
-
-impl Drop for WaitingLen<'_> {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.len, Relaxed);
     }
 }

@@ -15,8 +15,7 @@ use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::minimise::Parts as _;
 use chinwag_sim::__internals::base::repeat::Twice;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_sim::__internals::fault::swarm::odd_families;
-use chinwag_sim::__internals::fault::{FAMILIES, Plan};
+use chinwag_sim::__internals::fault::{FAMILIES, ODD_FAMILIES, Plan};
 use chinwag_sim::fault::Fault;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -48,7 +47,7 @@ fn two_hundred_seeds_of_the_odd_swarm_hold_and_reach_everything() {
     let found = search(&odd, 0..200, 2, Twice::Some, 1, &|_: u64| {});
     let failure = found.failures.first().map(|(seed, outcome)| (seed, outcome.failure.clone()));
     assert_eq!(failure, None, "seed and what it violated");
-    assert_eq!(found.unreached(&odd_families()), Vec::<&str>::new());
+    assert_eq!(found.unreached(&ODD_FAMILIES), Vec::<&str>::new());
 }
 
 #[test]
@@ -98,7 +97,7 @@ fn a_crash_is_noticed_by_all_and_nobody_else_dies() {
     let [detection] = outcome.detections[..] else { panic!("one crash: {:?}", outcome.detections) };
     // Detection is fast, because the crashed node's host refuses connections (§4.15).
     assert!(detection.last.is_some_and(|last| last < SECOND / 10), "{detection:?}");
-    assert_eq!(outcome.tally.emitted[3], 7, "reported by each of the seven others");
+    assert_eq!(outcome.counters.emitted[3], 7, "reported by each of the seven others");
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod clear;
 mod watch;
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 
 use chinwag::protocol::time::Instant;
@@ -93,33 +94,35 @@ pub(crate) struct Ledger {
 
 /// The ledger's handle of an open call. Dropping it records the call as abandoned, which is also
 /// how a one-way message ends.
-pub(crate) struct Ticket {
+pub(crate) struct OpenCall {
     ledger: Ledger,
     pub(crate) id: u64,
     is_over: bool,
 }
 
 impl Ledger {
-    /// Records a new call from host `from` to host `to`, and returns its ticket.
-    pub(crate) fn begin(&self, from: HostId, to: HostId) -> Ticket {
+    /// Records a new call from host `from` to host `to`, and returns its handle.
+    pub(crate) fn begin(&self, from: HostId, to: HostId) -> OpenCall {
         let mut books = lock(&self.books);
         let id = books.entries.len() as u64;
         books.entries.insert(id, Entry { from, to, runs: 0, ended: None, status: None });
         books.open.insert(id, from);
         books.watched.begins(id);
         books.calls.begun += 1;
-        Ticket { ledger: self.clone(), id, is_over: false }
+        OpenCall { ledger: self.clone(), id, is_over: false }
     }
 
     /// Records and checks that a handler on `host` begins call `id`. The handler holds the returned
     /// guard while it runs. `is_offered` says whether the host still offers the service.
-    pub(crate) fn runs(&self, id: u64, host: HostId, is_offered: bool) -> Running {
+    pub(crate) fn runs(&self, id: u64, host: HostId, is_offered: bool) -> impl Drop + use<> {
         let mut books = lock(&self.books);
         *books.running.entry(host).or_default() += 1;
         books.watched.moves(id);
         let checked = books.runs(id, host, is_offered);
         books.note(checked);
-        Running { ledger: self.clone(), host }
+        DropGuard::new(self.clone(), move |ledger| {
+            *lock(&ledger.books).running.entry(host).or_default() -= 1;
+        })
     }
 
     /// Sets whether a fault corrupts datagrams in this run. If so, the ledger does not check which
@@ -237,7 +240,7 @@ impl Books {
     }
 }
 
-impl Ticket {
+impl OpenCall {
     /// Records the call's `result`, and checks it against how often the handler ran.
     pub(crate) fn ends(mut self, result: Result<(), &Status>) {
         self.is_over = true;
@@ -272,7 +275,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for OpenCall {
     fn drop(&mut self) {
         if !self.is_over {
             let mut books = lock(&self.ledger.books);
@@ -326,18 +329,6 @@ impl Pieces {
         if self.count > 0 {
             lock(&self.ledger.books).calls.streams += 1;
         }
-    }
-}
-
-/// A guard that counts a handler as running on `host` until it is dropped.
-pub(crate) struct Running {
-    ledger: Ledger,
-    host: HostId,
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        *lock(&self.ledger.books).running.entry(self.host).or_default() -= 1;
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod agreement;
 mod faults;
+mod hashed;
 pub(crate) mod host;
 mod impostors;
 pub(crate) mod kernel;
@@ -22,11 +23,12 @@ use chinwag_sim::__internals::base::time::SimTime;
 use chinwag_sim::__internals::base::trace::TraceHash;
 use chinwag_sim::__internals::base::trace::record::{RecordKind, Trace};
 use chinwag_sim::__internals::checker::Check;
+use chinwag_sim::__internals::checker::counters::RunCounters;
 use chinwag_sim::__internals::checker::oracles::Oracles;
-use chinwag_sim::__internals::checker::tally::Tally;
 use chinwag_sim::__internals::fault::Plan;
 use chinwag_sim::__internals::network::{FIRST_PORT, Network, SEEDS, node_at};
 
+use self::hashed::Hashed;
 use self::host::{Host, Payload, Spares};
 use crate::checker::clocks::Clocks;
 use crate::checker::machine::Machines;
@@ -157,7 +159,7 @@ pub struct World {
     clocks: Clocks,
     machines: Machines,
     suspicions: Suspicions,
-    tally: Tally,
+    counters: RunCounters,
     /// The record of the run's events. It stays empty unless `Setup::traces` is set.
     pub trace: Trace,
     /// The number of payloads handed to the network so far. It gives each its id in the trace.
@@ -189,7 +191,7 @@ impl World {
             mutation: Mutation::new(setup.mutant),
             clocks: Clocks::new(nodes, drift_max),
             machines: Machines::new(nodes, setup.config.datagram_len_max),
-            tally: Tally::default(),
+            counters: RunCounters::default(),
             trace: Trace::new(setup.traces),
             carried: 0,
             suspicions: Suspicions::new(&setup.config, plan.forges()),
@@ -254,19 +256,19 @@ impl World {
         match what {
             WorldEvent::Arrive(payload) => self.arrive(payload),
             WorldEvent::Start(node) => {
-                self.hash.add(self.now, 1 << 32 | u64::from(node), 0);
+                self.hash.add(self.now, Hashed::Start.at(node), 0);
                 self.start(node)
             }
             WorldEvent::Begin(number) => {
-                self.hash.add(self.now, 2 << 32, number as u64);
+                self.hash.add(self.now, Hashed::FaultBegins.code(), number as u64);
                 self.begin(number)
             }
             WorldEvent::End(number) => {
-                self.hash.add(self.now, 3 << 32, number as u64);
+                self.hash.add(self.now, Hashed::FaultEnds.code(), number as u64);
                 self.end(number)
             }
             WorldEvent::Flap(number) => {
-                self.hash.add(self.now, 9 << 32, number as u64);
+                self.hash.add(self.now, Hashed::Flap.code(), number as u64);
                 self.flap(number);
                 Ok(())
             }
@@ -286,7 +288,7 @@ impl World {
             return Ok(());
         }
 
-        self.hash.add(self.now, 4 << 32 | u64::from(node), 0);
+        self.hash.add(self.now, Hashed::StreamFailed.at(node), 0);
         self.feed(node, |machine, now| {
             machine.handle_stream_failed(now, to);
             if is_refused {
@@ -301,7 +303,7 @@ impl World {
         let host = &mut self.hosts[node];
         let now = host.now(self.now);
         let Some(machine) = &mut host.machine else { return false };
-        self.tally.events += 1;
+        self.counters.events += 1;
         handle(machine, now);
         true
     }
@@ -387,8 +389,8 @@ impl World {
     }
 
     /// Returns the counts of events and traffic so far.
-    pub fn tally(&self) -> Tally {
-        self.tally
+    pub fn counters(&self) -> RunCounters {
+        self.counters
     }
 
     /// Starts recording every declared death, and discards earlier records.

@@ -10,7 +10,7 @@ use chinwag_lab::checker::watched_by;
 use chinwag_lab::search::run::{Faults, Level, RunOutcome, Scenario, run};
 use chinwag_sim::__internals::base::host::HostId;
 use chinwag_sim::__internals::base::time::SimTime;
-use chinwag_sim::__internals::checker::tally::EVENT_NAMES;
+use chinwag_sim::__internals::checker::counters::EVENT_NAMES;
 use chinwag_sim::__internals::fault::{FAMILIES, ODD_FAMILIES, Plan};
 use chinwag_sim::fault::Fault;
 
@@ -77,11 +77,11 @@ impl SetUp {
         for emitted in ["joined", "suspected", "recovered", "died", "updated"] {
             let at = EVENT_NAMES.iter().position(|name| *name == emitted).expect("a known name");
             assert!(
-                outcome.tally.emitted[at] > 0,
+                outcome.counters.emitted[at] > 0,
                 "{emitted} is reached, so that a defect in it can show"
             );
         }
-        assert!(outcome.tally.broadcasts > 0);
+        assert!(outcome.counters.broadcasts > 0);
         outcome
     }
 
