@@ -170,31 +170,31 @@ fn join(nodes: usize) {
     let mut chinwag = Chinwag::new(nodes, false);
     let pairs = nodes as u64 * (nodes as u64 - 1);
     let converged = chinwag.converge(nodes, |world| {
-        let tally = world.tally();
+        let counters = world.counters();
         println!(
             "{:>4.0} s: {:>9} of {pairs} pairs apart; {:.1} s real, {} events, {} MB sent, {} of \
                 memory",
             world.now().as_secs_f64(),
             pairs - world.sights(),
             began.elapsed().as_secs_f64(),
-            tally.events,
-            (tally.datagram_bytes + tally.stream_bytes) / 1_000_000,
+            counters.events,
+            (counters.datagram_bytes + counters.stream_bytes) / 1_000_000,
             memory("VmRSS:"),
         );
     });
     let took = began.elapsed();
-    let tally = chinwag.0.tally();
+    let counters = chinwag.0.counters();
     println!(
         "{nodes} nodes, one started a millisecond: all see all after {:.1} s, simulated in {:.1} \
             s with {} events",
         Duration::from_nanos(converged).as_secs_f64(),
         took.as_secs_f64(),
-        tally.events
+        counters.events
     );
     println!(
         "sent by each: {:.0} datagrams, {:.0} KB; at most {} of memory",
-        per(tally.datagrams, nodes),
-        per(tally.datagram_bytes + tally.stream_bytes, nodes) / 1e3,
+        per(counters.datagrams, nodes),
+        per(counters.datagram_bytes + counters.stream_bytes, nodes) / 1e3,
         memory("VmHWM:")
     );
 }
