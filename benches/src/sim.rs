@@ -27,12 +27,9 @@ use clap::Parser;
 
 pub use self::stories::{HOSTS, Simulator, Work};
 use crate::args::Common;
-use crate::cluster::{JOINS_FOR_MAX, Virtual};
+use crate::cluster::{JOINS_FOR_MAX, SECOND, START_EVERY, Virtual};
 use crate::table::{Better, Role, Table};
 
-const SECOND: u64 = 1_000_000_000;
-/// Between one node's start and the next's.
-const START_EVERY: u64 = 1_000_000;
 /// After all see all, rumours die down and exchanges grow rare for so long.
 const SETTLES_FOR: u64 = 120 * SECOND;
 
