@@ -8,9 +8,10 @@ use chinwag::monitoring::Gauge;
 use chinwag::{Bytes, NodeId};
 
 use super::entry::{Change, Entry};
-use super::watchers::{Due, Watcher, WatcherId, Watchers};
+use super::watchers::{Due, WatchState, WatcherId, Watchers};
 use crate::mesh::protocol::{Effects, Run, TaskWaker};
 
+#[derive(Default)]
 pub(super) struct Table {
     /// Each member's value for each key, sorted by member id.
     values: BTreeMap<Arc<str>, Vec<(Run, Bytes)>>,
@@ -28,12 +29,7 @@ pub(super) struct Gauges {
 
 impl Table {
     pub(super) fn new(gauges: Gauges) -> Self {
-        Self {
-            values: BTreeMap::new(),
-            stale: BTreeSet::new(),
-            watchers: Watchers::default(),
-            gauges,
-        }
+        Self { gauges, ..Self::default() }
     }
 
     /// Sets the value that `member` has for `key`, or removes it if `value` is `None`. Notifies the
@@ -108,7 +104,7 @@ impl Table {
 
     pub(super) fn watch(&mut self, prefix: &str, waker: TaskWaker) -> WatcherId {
         let present = self.list(prefix).map(|entry| (entry.key, entry.member));
-        let watcher = Watcher::new(waker, present, self.stale.iter().copied());
+        let watcher = WatchState::new(waker, present, self.stale.iter().copied());
         self.watchers.add(prefix.into(), watcher)
     }
 
