@@ -31,11 +31,13 @@ impl Store {
     /// Writes the documents of all keyspaces to `output`, and returns their number.
     ///
     /// The backup reflects every `Quorum` write and delete that ended before the call, because the
-    /// replica first [catches up](Self::catch_up). It is no snapshot: it can have any of the writes
-    /// during the call. Memory use does not depend on the size of the store.
+    /// replica first [catches up](Self::catch_up). The backup is not a snapshot of one moment: of
+    /// the writes that run during the call, it may have some and lack others. The call's memory use
+    /// does not depend on the size of the store.
     ///
-    /// `output` has the trait of `futures-io`. Wrap a file in `blocking::Unblock`, or one of
-    /// tokio's writers with `tokio_util::compat`. It is flushed, but neither closed nor synced.
+    /// `output` must implement `AsyncWrite` of the crate `futures-io`. Wrap a file in
+    /// `blocking::Unblock`, or adapt one of tokio's writers with `tokio_util::compat`. The call
+    /// flushes `output`, but neither closes nor syncs it, so sync a file yourself.
     ///
     /// # Errors
     /// [`ExportError`].
@@ -66,9 +68,12 @@ impl Store {
 
     /// Writes each document of a backup as a new write at `level`, in batches.
     ///
-    /// That replaces later values of these keys, and undoes their deletes. Other keys stay as they
-    /// are. The store may be a new one, or the one that was [exported](Self::export). Wait until
-    /// the replica is [ready](Self::ready), so that it knows the versions that it must exceed.
+    /// Each key of the backup gets its saved value back, even if the key was changed or deleted
+    /// after the [export](Self::export). Other keys stay as they are. You can import into a new
+    /// store, or into the store that the backup came from.
+    ///
+    /// First wait until the replica is [ready](Self::ready). It then knows the present timestamps
+    /// of the keys, and gives the imported values later ones.
     ///
     /// # Errors
     /// [`ImportError`]. An import is not atomic, but it can be repeated.

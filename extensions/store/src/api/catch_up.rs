@@ -28,11 +28,12 @@ impl Store {
     /// call. Local reads, such as [`Keyspace::scan`](crate::Keyspace::scan), then see them.
     ///
     /// The replica compares all its keyspaces with a majority of the voters, and copies what it
-    /// lacks. That takes one round trip if nothing differs, and about five for 40 busy keyspaces
-    /// of a thousand keys each. Larger keyspaces take more.
+    /// lacks. That takes one round trip if nothing differs. It takes about five round trips for 40
+    /// busy keyspaces of a thousand keys each, and more for larger keyspaces.
     ///
-    /// A comparison that is already running could miss a write. So all calls that arrive meanwhile
-    /// wait for it, and share the next one.
+    /// Only one comparison runs at a time. A call cannot use a comparison that is already running,
+    /// because that one could miss a recent write. So all calls that arrive during a comparison
+    /// wait for its end, and then share the next one.
     ///
     /// # Errors
     /// [`ReadError::NotReady`] if the replica is not a [ready](Self::ready) voter. Otherwise as a

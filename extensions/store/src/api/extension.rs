@@ -24,13 +24,18 @@ use crate::sync::shared::Shared;
 use crate::sync::spread::Spreader;
 use crate::sync::{collector, departure, metrics, upkeep};
 
-/// The builder of a replica. `node.add_extension(StoreExtension::new(storage)).await?` starts the
-/// replica and returns its [`Store`].
+/// The builder of a *replica*, which is one node's full copy of the store.
+/// `node.add_extension(StoreExtension::new(storage)).await?` starts the replica and returns its
+/// [`Store`].
+///
+/// Most programs set only [`replicas_at_least`](Self::replicas_at_least). [`Store`] explains the
+/// terms that the other settings use.
 ///
 /// # One node
 ///
-/// A single replica is a `Quorum` by itself, and needs no settings on loopback. Beyond loopback, or
-/// if its node has seeds, set `replicas_at_least(1)`. With seeds, it first waits 5 s for members.
+/// A single replica is a `Quorum` by itself. It needs no settings if its node listens on loopback
+/// and has no seeds. Otherwise set `replicas_at_least(1)`. If the node has seeds, the replica first
+/// waits up to 5 s for other members, because they may already have a store.
 ///
 /// ```
 /// use chinwag_store::{Consistency, MemoryStorage, StoreExtension};
@@ -62,40 +67,52 @@ impl StoreExtension {
         Self { storage: Arc::new(Arc::new(storage)), config }
     }
 
-    /// Sets how long a read or write waits for other replicas, and for a local storage that does
-    /// not advance. Default 5 s. Just after the start, or while the voters change, it may first
-    /// wait as long again for enough replicas. So may a write for the peers' clocks, if they seem
-    /// to contradict the local one. It waits only 0.5 s for a replica whose connections have been
-    /// refused or silent for 5 s.
+    /// Sets how long a read or write waits for other replicas, and for a local storage that makes
+    /// no progress. Default 5 s.
     ///
-    /// A write waits for its turn for as long as the storage completes earlier ones, so it can take
-    /// longer than this. Once the storage has completed no write for this long, all writes fail
-    /// until it does. The replica is then unready too, but not before 5 s. So with a longer timeout
-    /// it notices a hung disk later.
+    /// The timeout does not limit the whole call, because a call can wait more than once:
     ///
-    /// In a burst, the writer waits for its own disk, but the other replicas have only this long to
-    /// answer. So raise the timeout in these cases, in which some writes can miss their level:
+    /// - Just after the start, or while the voters change, the call may first wait up to one
+    ///   timeout until enough replicas are available.
+    /// - If the clocks of other replicas seem to contradict the local clock, a write first asks for
+    ///   those clocks again, for up to one timeout.
+    /// - A write waits in the replica's queue for as long as the storage keeps completing earlier
+    ///   writes.
     ///
-    /// - The other replicas' disks are slower than the writer's.
+    /// A call waits only 0.5 s for a replica whose connections have been refused or silent for 5 s.
+    ///
+    /// If the storage completes no write for a whole timeout, all writes fail until it completes
+    /// one. The replica then also becomes unready, but not before 5 s have passed. So a longer
+    /// timeout means that the replica notices a hung disk later.
+    ///
+    /// # When to raise it
+    ///
+    /// In a burst of writes, each write waits for the local disk as long as necessary, but the
+    /// other replicas have only this timeout to answer. So some writes can fail to reach their
+    /// level in these cases:
+    ///
+    /// - The disks of the other replicas are slower than the local disk.
     /// - All replicas begin a burst at once.
-    /// - The writes come near the capacity of a disk that saves only 500 keys a second, and that
-    ///   disk also stalls or has syncs of 400 ms.
-    /// - The disk has long stalls. A write that has waited can meet one that it would have just
-    ///   escaped.
+    /// - A disk saves only about 500 keys a second, the writes come near that rate, and the disk
+    ///   also stalls or takes 400 ms for a sync.
+    /// - A disk has long stalls. A write that has waited in the queue can run into a stall that it
+    ///   would otherwise have escaped.
     ///
-    /// A message of an exchange (a comparison of two replicas) has up to about 4 MiB and may take
-    /// twelve times as long. Raise the timeout for links below 1 Mbit/s. While many large writes
-    /// are queued on a full link, an exchange can find them missing, and copy them a second time.
+    /// Also raise the timeout for links below 1 Mbit/s. When two replicas [compare their
+    /// documents](Self::exchange_interval), one message has up to about 4 MiB, and must arrive
+    /// within twelve timeouts. If many large writes are still queued on such a link, the comparison
+    /// can find them missing, and copy them a second time.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.config.timeout = timeout;
         self
     }
 
-    /// Sets how often the replica runs an exchange: it compares itself with a random peer and
-    /// repairs the differences. Each wait varies randomly by up to half of `interval`.
+    /// Sets how often the replica compares its documents with those of a random other replica, and
+    /// repairs the differences. Such a comparison is called an *exchange*. Default 10 s.
     ///
-    /// Default 10 s. When nothing differs, an exchange is two messages of a few hundred bytes.
+    /// Each wait varies randomly by up to half of `interval`. When nothing differs, an exchange is
+    /// two messages of a few hundred bytes.
     #[must_use]
     pub fn exchange_interval(mut self, interval: Duration) -> Self {
         self.config.exchange_interval = interval;
@@ -119,53 +136,70 @@ impl StoreExtension {
         self
     }
 
-    /// Sets the time after which any absent replica is given up, with the writes that only it has.
+    /// Sets how long the store waits for an absent replica. After that time, the store gives the
+    /// replica up, and the writes that only this replica holds can be lost.
     ///
-    /// Until then an absent voter counts for quorums, and the tombstones that it may lack are not
-    /// purged. Purges also wait for a removed replica that has not handed over its documents.
-    /// [`Store::forget`] ends the wait sooner.
+    /// While the store waits, it keeps the tombstones that the replica may lack, and an absent
+    /// voter still counts towards the size of a quorum. The store also waits for a replica that has
+    /// lost its vote, if that replica has not [handed over](Store::pending_hand_overs) its
+    /// documents. [`Store::forget`] ends the wait sooner.
     ///
-    /// By default, an absent replica loses its vote after a week. It is given up then too, but only
-    /// if it has handed over or its data centre has a live voter. So a data centre that is cut off
-    /// keeps its writes, and purges and `EachQuorum` wait until it returns or is forgotten.
+    /// Without this setting, an absent replica loses its vote after a week. The store also gives it
+    /// up then, but only if it has handed over, or if its data centre has a live voter. The reason
+    /// is that a wholly absent data centre may only be cut off, and still take writes. Purges wait,
+    /// and `EachQuorum` fails, until that data centre returns or you forget its replicas.
+    ///
+    /// With this setting, the time alone decides, even for a whole data centre.
     #[must_use]
     pub fn forget_after(mut self, time: Duration) -> Self {
         self.config.forget_after = Some(time);
         self
     }
 
-    /// Sets the minimum number of replicas, this one included. A new store is founded only by that
-    /// many replicas. `Quorum` and `All` assume at least that many (PROTOCOL.md §6.3.8).
+    /// Sets the minimum number of replicas, this one included.
     ///
-    /// A node beyond loopback or with seeds must set it, unless it has
-    /// [`may_found(false)`](Self::may_found): `add_extension` fails with
-    /// [`OpenError::NoReplicaCount`]. Otherwise the default is 1.
+    /// Suppose that one of three replicas starts with an empty storage, and cannot reach the
+    /// others. Without this number, it would take itself for the whole store. So a new store is
+    /// created only once `count` replicas run. If the store has fewer replicas later, `Quorum` and
+    /// `All` count the lacking ones as down (PROTOCOL.md §6.3.8).
+    ///
+    /// The default is 1 on a node that listens on loopback and has no seeds. On any other node,
+    /// `add_extension` fails with [`OpenError::NoReplicaCount`] unless you set the number or
+    /// [`may_found(false)`](Self::may_found).
     #[must_use]
     pub fn replicas_at_least(mut self, count: usize) -> Self {
         self.config.replicas_min = Some(count);
         self
     }
 
-    /// Sets whether this replica may found a new store when it finds none.
+    /// Sets whether this replica may *found* a store, that is, create a new one when it finds none.
     ///
-    /// By default it waits until an operator runs `chinwag init`, because an empty disk is no proof
-    /// of a new cluster. These replicas need no command:
+    /// By default, the replica waits until an operator runs `chinwag init`, because an empty disk
+    /// may only be a volume that is not mounted. The command is not needed in these cases:
     ///
-    /// - Those on loopback.
-    /// - A single one, with a [count](Self::replicas_at_least) of 1, on a node without seeds.
-    /// - Founders that all use [`MemoryStorage`]. Any other [`Storage`] counts as a file.
-    /// - In the simulator, those that found the store for the first time.
+    /// - The node listens on loopback.
+    /// - The node has no seeds, and [`replicas_at_least`](Self::replicas_at_least) is 1.
+    /// - All replicas use [`MemoryStorage`]. Any other [`Storage`] counts as a file.
+    /// - The replica runs in the simulator, and the store is founded for the first time.
     ///
-    /// With `false`, the replica never founds a store, whatever an operator does. It waits for one,
-    /// or for a replica that founds one.
+    /// With `false`, the replica never founds a store, even after the command. It waits until it
+    /// finds a store, or until another replica founds one.
     ///
-    /// `true` stands for the command, as in a program without the extension `Admin`. Give it only
-    /// at the first deployment. Otherwise `replicas_at_least` empty replicas that reach only each
-    /// other found a second store, whose reads miss the writes of the first until the two merge.
+    /// `true` has the effect of the command. Use it in a program without the extension `Admin`, and
+    /// only at the first deployment.
     ///
-    /// If one of two stores purges a delete before they merge, the key gets the other's value,
-    /// however old. Either roster can win the merge. If the winner has no live majority, `Quorum`
-    /// fails until you start or forget its absent voters.
+    /// # Two stores
+    ///
+    /// Suppose that you always pass `true`, and that `replicas_at_least` empty replicas start where
+    /// they reach only each other. They found a second store, whose reads miss the writes of the
+    /// first.
+    ///
+    /// The two stores merge when they reach each other. No write is lost in the merge, and a key
+    /// that you delete afterwards stays deleted. But if one store has deleted a key and purged its
+    /// tombstone before the merge, the key gets the other store's value, however old that is.
+    ///
+    /// The merged store continues with the voters of either store. If no majority of those voters
+    /// is live, `Quorum` fails until you start or [forget](Store::forget) the absent ones.
     #[must_use]
     pub fn may_found(mut self, may_found: bool) -> Self {
         self.config.may_found = Some(may_found);

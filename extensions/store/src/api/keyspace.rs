@@ -30,23 +30,32 @@ pub use looking::Page;
 pub use watching::{Update, Watcher};
 pub use writing::Written;
 
-/// A handle to a named set of documents, which every replica holds. Cheap to clone.
+/// A handle to a *keyspace*: a named set of keys with their values, which every replica holds.
+/// [`Store::keyspace`](crate::Store::keyspace) returns the handle, and it is cheap to clone.
 ///
-/// Reads and writes take a [`Consistency`] level. The local replica always takes part, so `One`
-/// means the local replica and one other, and `None` means the local replica alone.
+/// Reads and writes take a [`Consistency`] level, which says how many replicas they wait for. The
+/// local replica always takes part, so `One` means the local replica and one other, and `None`
+/// means the local replica alone. A read at `Quorum` sees every write that succeeded at `Quorum`
+/// before it. Of two writes to one key, the one with the later timestamp wins.
+///
+/// [`len`](Self::len), [`keys`](Self::keys), [`scan`](Self::scan) and [`watch`](Self::watch) take
+/// no level, because they read only the local replica. If they must see all earlier `Quorum`
+/// writes, first call [`Store::catch_up`](crate::Store::catch_up).
 ///
 /// # Many writes at once
 ///
-/// The writes of all keyspaces wait in one queue on their replica, oldest first (PROTOCOL.md
-/// §6.1.7). While callers give up, the newest writes take their places, so that the disk works for
-/// callers that still wait.
+/// The writes of all keyspaces wait in one queue on their replica, and the oldest begins first
+/// (PROTOCOL.md §6.1.7). Under overload, callers may give up and drop their writes. The newest
+/// writes then take those places in the queue, so that the disk works for callers that are still
+/// waiting.
 ///
-/// Wait for at least 2 s before you drop a write, because it may queue for most of a second on each
-/// of two replicas. After a start, a burst also takes about four more syncs, in which the replica
-/// measures its disk.
+/// If you put your own timeout around a write, allow at least 2 s, because the write may wait for
+/// most of a second on each of two replicas. The first burst after a start takes about four more
+/// syncs of the disk, because the replica is still measuring how fast its disk is.
 ///
-/// No write overtakes a waiting write of the same key. But concurrent writes can change their order
-/// outside the queue, so await or drop a write before you begin one that must replace it.
+/// Within the queue, no write overtakes an earlier write of the same key. But concurrent writes can
+/// change their order outside the queue. So if a write must replace an earlier one, await or drop
+/// the earlier write first.
 #[derive(Clone)]
 pub struct Keyspace {
     shared: Arc<Shared>,
@@ -72,10 +81,14 @@ impl Keyspace {
     }
 
     /// Writes `value` under `key`, and waits until the replicas that `level` requires have stored
-    /// it. A [`View`] is stored with the fingerprint of its type, for [`Keyspace::get_view`].
+    /// it. The other replicas get the write in the background.
+    ///
+    /// If `value` is a [`View`], a fingerprint of its type is stored with it, so that
+    /// [`Keyspace::get_view`] can check the type.
     ///
     /// # Errors
-    /// [`WriteError`], which says whether the write may become visible despite the error.
+    /// [`WriteError`]. The store never undoes a write, so a failed write may still take effect.
+    /// [`WriteError::is_kept`] says whether it was stored.
     pub async fn put(
         &self,
         key: impl IntoKey,
@@ -141,8 +154,9 @@ impl Keyspace {
     /// Returns the newest value of `key` among the replicas that `level` requires, or `None` if the
     /// key is absent or deleted.
     ///
-    /// Until a new replica has copied the store, it looks up a missing key at `Quorum`, whatever
-    /// the level. So a miss can then fail.
+    /// A new replica that is still copying the store cannot tell an absent key from one that it has
+    /// yet to copy. So it looks up such a key at `Quorum`, even if `level` is `None`, `One`, `Two`
+    /// or `Three`. That read fails if no majority of the voters answers.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -156,8 +170,8 @@ impl Keyspace {
         Ok(document.and_then(|document| document.value))
     }
 
-    /// Returns the value of `key` like [`Keyspace::get`], as the view that was put there. For the
-    /// values of other reads, use [`View::from_stored`].
+    /// Reads `key` like [`Keyspace::get`], and returns the value as a [`View`] of `T`. To convert a
+    /// value that another method has returned, use [`View::from_stored`].
     ///
     /// # Errors
     /// As [`Keyspace::get`], and [`ReadError::Malformed`] if the value was put as a view of a type

@@ -22,7 +22,24 @@ use crate::sync::shared::Shared;
 
 /// A handle to a node's replica, returned by `node.add_extension(StoreExtension::new(storage))`.
 ///
-/// It is cheap to clone and does not keep the node alive. Dropping it does not stop the replica.
+/// Wait until the replica is [`ready`](Self::ready), and then read and write through a
+/// [`keyspace`](Self::keyspace). Most other methods are for operating the store.
+///
+/// The handle is cheap to clone, and does not keep the node alive. Dropping it does not stop the
+/// replica.
+///
+/// # Terms
+///
+/// - A *replica* is a node with a full copy of the store. It is *live* while the local node sees it
+///   as a member of the cluster.
+/// - A *document* is a key with its value.
+/// - A *voter* is a replica that counts towards a quorum, even while it is down. The *roster* is
+///   the list of the voters. A new replica is *joining* until it has copied the documents and
+///   become a voter.
+/// - A *tombstone* is the record of a delete. The store *purges* (removes) a tombstone only once
+///   every replica has it, because a replica without it could bring the key back.
+/// - A replica that leaves or retires *hands over*: it copies its documents to a majority of the
+///   voters.
 #[derive(Clone)]
 pub struct Store {
     pub(crate) shared: Arc<Shared>,
@@ -79,48 +96,56 @@ impl Store {
     /// Returns the replicas that `Quorum` counts but that are not live. When a read or write finds
     /// too few replicas, start these, or [`forget`](Self::forget) the ones that are gone for good.
     ///
-    /// A replica that leaves normally loses its vote, but the last three keep theirs. So after all
-    /// replicas have left, start all of them again.
+    /// A replica that leaves normally loses its vote, and is then not listed. But the last three
+    /// voters keep their votes when they leave. So after all replicas have left, start all of them
+    /// again, to be sure that those voters are among them.
     ///
     /// The last replica of a stopped data centre is listed even if it has lost its vote, because
-    /// `EachQuorum` counts it. Until it has handed over, it is among the
-    /// [`pending_hand_overs`](Self::pending_hand_overs) instead.
+    /// `EachQuorum` still counts that data centre. If that replica has not handed over its
+    /// documents, [`pending_hand_overs`](Self::pending_hand_overs) lists it instead.
     pub fn missing(&self) -> Vec<NodeId> {
         let standing = &self.shared.replica.standing;
         Vec::from_iter(standing.replicas(|set| set.counted_absentees()).unwrap_or_default())
     }
 
-    /// Returns the replicas that have left or stopped without finishing a hand-over, voters or not,
-    /// in ascending order. Each may hold writes that no other replica has. Ask a replica that
-    /// stays, because a closed store knows none.
+    /// Returns the replicas that have left or stopped without *handing over*, that is, without
+    /// copying their documents to a majority of the voters. The ids are in ascending order, and
+    /// include replicas that have lost their votes.
     ///
-    /// No tombstone that such a replica may lack is purged. Start it again to save its writes, or
+    /// Each of these replicas may hold writes that no other replica has, so the store purges no
+    /// tombstone that it may lack. Start the replica again to save its writes, or
     /// [`forget`](Self::forget) it to give them up. A replica that is still leaving is listed until
     /// its hand-over ends.
     ///
-    /// A replica that stops while it is cut off still seems live for a while, and is not listed.
-    /// So first wait until [`roster`](Self::roster) shows it as left or removed.
+    /// Call this method on a replica that keeps running, because a closed store returns an empty
+    /// list. Before you rely on the list, wait until [`roster`](Self::roster) shows the stopped
+    /// replica as left or removed. A replica that stops while it is cut off still seems live for a
+    /// while, and is not listed during that time.
     pub fn pending_hand_overs(&self) -> Vec<NodeId> {
         let standing = &self.shared.replica.standing;
         standing.replicas(|replicas| replicas.pending_hand_overs()).unwrap_or_default()
     }
 
-    /// Removes a replica that is gone for good, so that it no longer counts for consistency levels
-    /// or blocks purges. If that replica returns after all, it joins again. Unless it has handed
-    /// over its documents, a warning is logged: the writes that only it holds are lost.
+    /// Declares that the replica `id` is gone for good, so that it no longer counts for consistency
+    /// levels or blocks purges. If that replica returns after all, it joins again.
     ///
-    /// If a majority of the voters (the replicas that count for quorums) is live, it waits for the
-    /// removal. That has no deadline, because the remaining voters first copy the writes that they
-    /// lack. Dropping the future does not undo the call, and it is safe to call again.
+    /// **Never forget a replica that may be running.** Unless it has handed over its documents, the
+    /// writes that only it holds are lost, and the call logs a warning. If you forget half of the
+    /// voters or more, even `Quorum` writes can be lost. If those voters still run, the store
+    /// splits in two.
     ///
-    /// Otherwise this replica saves `id` as forgotten, and returns before the removal. That follows
-    /// once a majority is live, or every missing voter has been forgotten on this replica. Until
-    /// then, [`missing`](Self::missing) lists `id`.
+    /// If a majority of the voters is live, the call waits until they have removed `id` from the
+    /// roster. That wait has no deadline, because the remaining voters first copy the writes that
+    /// they lack. Dropping the future does not undo the call, and it is safe to call again.
     ///
-    /// Forgetting half of the voters or more can lose `Quorum` writes, and splits the store if they
-    /// still run. So never forget a replica that may be running.
+    /// Without a live majority, this replica only saves that `id` is forgotten, and the call
+    /// returns. The removal follows once a majority is live, or once you have forgotten every
+    /// missing voter on this same replica. Until then, [`missing`](Self::missing) lists `id`.
     ///
-    /// A dead replica can seem live for over a minute, and is refused meanwhile.
+    /// The call refuses a replica that seems live, which a dead replica can do for over a minute.
+    ///
+    /// To give all nodes new ids but keep their disks, start all replicas under their new ids. Then
+    /// forget every old id on one of the replicas.
     ///
     /// # Errors
     /// [`ForgetError`] if the replica is live or unknown, the majority ends before the removal, or
@@ -137,14 +162,17 @@ impl Store {
         }))
     }
 
-    /// Removes this replica for good, and [closes](Self::close) the store. It first sends its
-    /// documents to a majority of the voters, which count for quorums. Any number may retire
-    /// at once, and no `Quorum` write is lost. The storage may be deleted afterwards; a store that
-    /// is opened on it joins again. Until then the node is not [ready](Node::health), unless you
-    /// call `node.condition("store").remove()`.
+    /// Removes this replica from the store for good, and [closes](Self::close) it.
     ///
-    /// It has no deadline, and waits while no majority of the other voters is live. If the future
-    /// is dropped, the replica stays.
+    /// The replica first copies its documents to a majority of the voters. So no `Quorum` write is
+    /// lost, even if several replicas retire at once, and you may delete the storage afterwards. If
+    /// you open a store on that storage instead, the replica joins again.
+    ///
+    /// The call has no deadline, and waits while no majority of the other voters is live. If you
+    /// drop the future, the replica stays in the store.
+    ///
+    /// After the call, the node is not [ready](Node::health) until you add a store again. If the
+    /// node is to go on without one, call `node.condition("store").remove()`.
     ///
     /// # Errors
     /// [`RetireError::Last`] if there is no other replica, and [`RetireError::Closed`] if the store
@@ -168,29 +196,39 @@ impl Store {
         }))
     }
 
-    /// Waits until this replica has caught up once since it started. It then has every write
-    /// acknowledged at `Quorum` before its start, even if its storage was empty (PROTOCOL.md
-    /// §6.3.10).
+    /// Waits until this replica has caught up once since it started. It then has every write that
+    /// was acknowledged at `Quorum` before its start, even if its storage was empty (PROTOCOL.md
+    /// §6.3.10). To get later writes too, call [`catch_up`](Self::catch_up).
     ///
-    /// With a [minimum](crate::StoreExtension::replicas_at_least) of 1, a replica that finds no
-    /// other is also ready: at once if its node has no seeds, otherwise after the
-    /// [`timeout`](crate::StoreExtension::timeout).
+    /// # How long it waits
     ///
-    /// A new replica takes writes before it is ready, once a voter knows of it. It also takes them
-    /// while it has met no other replica, unless it is on files and
-    /// [waits for `chinwag init`](crate::StoreExtension::may_found).
-    /// The others may not list the writer of such a write in
-    /// [`pending_hand_overs`](Self::pending_hand_overs). If the write arrives more than
-    /// `purge_after` late, it can replace a newer delete. That can happen to a write below `Quorum`
-    /// on any replica that starts cut off from the others, and stays so beyond `purge_after`.
+    /// The call has no deadline. `Node::readiness` says what the replica is waiting for.
     ///
-    /// A joining replica needs more than half of the other voters of its data centre, unless those
-    /// are absent. So one broken voter of three does not stop a new replica. With `Config::lan`,
-    /// the new replica is then ready within 30 s after it has copied the documents.
+    /// If [`replicas_at_least`](crate::StoreExtension::replicas_at_least) is 1, a replica that
+    /// finds no other replica is ready too. That happens at once if its node has no seeds, and
+    /// otherwise after the [`timeout`](crate::StoreExtension::timeout).
+    ///
+    /// A joining replica must compare its documents with more than half of the other voters of its
+    /// data centre, or with all of them that are live. So one broken voter of three does not stop a
+    /// new replica. With `Config::lan`, the new replica is then ready within 30 s after it has
+    /// copied the documents.
     ///
     /// Suppose that you replace the disk of one of three voters. That voter stays unready until it
     /// reaches both other voters, because a `Quorum` write that was on the old disk may now exist
-    /// on only one of them. `Node::readiness` names the voters not yet reached.
+    /// on only one of them.
+    ///
+    /// # Writes before the replica is ready
+    ///
+    /// A new replica takes writes as soon as a voter knows of it. It also takes writes below
+    /// `Quorum` while it has met no other replica, unless it is on files and [waits for `chinwag
+    /// init`](crate::StoreExtension::may_found). The other replicas then do not know that it holds
+    /// writes, so they may not list it in [`pending_hand_overs`](Self::pending_hand_overs).
+    ///
+    /// Such a write can undo a later delete. Suppose that a replica starts while it is cut off from
+    /// the others, and writes a key below `Quorum`. The others then delete that key. If the replica
+    /// stays cut off for longer than [`purge_after`](crate::StoreExtension::purge_after), they may
+    /// have purged the tombstone when the write arrives, and the key comes back. This can happen on
+    /// any replica that starts cut off, and not only on a new one.
     ///
     /// # Errors
     /// [`ReadError::Closed`] if the store was closed or its node ended first.
@@ -231,9 +269,12 @@ impl Store {
     /// Stops the replica while its node keeps running, for example to reopen a failed storage or to
     /// switch to another one.
     ///
-    /// Operations in progress finish or are abandoned. The other replicas treat this one as absent
-    /// (PROTOCOL.md §6.3.8). When this returns, the storage has been dropped, so its file is
-    /// free and `add_extension` may add a store again. Other handles of this store return
+    /// Operations in progress finish or are abandoned. The other replicas treat this one as absent,
+    /// so a voter still counts towards their quorums (PROTOCOL.md §6.3.8). To remove the replica
+    /// for good, call [`retire`](Self::retire) instead.
+    ///
+    /// When this method returns, the storage has been dropped. So its file is free, and
+    /// `add_extension` may add a store again. Other handles of this store return
     /// [`ReadError::Closed`] and [`WriteError::Closed`](crate::WriteError::Closed).
     pub async fn close(self) {
         unconstrained(self.end(ReplicaEnd::Closed)).await;

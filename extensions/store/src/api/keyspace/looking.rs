@@ -44,9 +44,12 @@ impl Keyspace {
         Ok(self.len().await? == 0)
     }
 
-    /// Returns the keys in `range` that have a value in the local replica, in ascending order. A
-    /// page has at most `max` keys, with `max` clamped between 1 and [`BATCH_MAX`]. [`Page::next`]
-    /// is the cursor for the rest. [`Key::prefix_range`] gives the range of a prefix.
+    /// Returns one page of the keys in `range` that have a value in the local replica, in ascending
+    /// order. [`Key::prefix_range`] gives the range of all keys with a prefix.
+    ///
+    /// A page has at most `max` keys, with `max` clamped between 1 and [`BATCH_MAX`]. If more keys
+    /// may follow, [`Page::next`] is the key after which the next page begins. Each page is read
+    /// when you ask for it, so a later page can show later writes.
     ///
     /// ```
     /// # use std::ops::Bound;
@@ -86,10 +89,12 @@ impl Keyspace {
         Box::pin(unconstrained(async move { self.live_keys(start, &end, max).await }))
     }
 
-    /// Returns the local replica's documents in `range`, in key order, without deleted keys. A page
-    /// has at most `max` documents, with `max` clamped between 1 and [`BATCH_MAX`], and fewer if
-    /// their values are long. [`Page::next`] is the cursor for the rest, as with
-    /// [`Keyspace::keys`].
+    /// Returns one page of the local replica's documents in `range`, in key order, without deleted
+    /// keys.
+    ///
+    /// A page has at most `max` documents, with `max` clamped between 1 and [`BATCH_MAX`]. It has
+    /// fewer if their values are long, so a short page need not be the last. Continue from
+    /// [`Page::next`] until that is `None`, as with [`Keyspace::keys`].
     ///
     /// # Errors
     /// As [`Keyspace::keys`].

@@ -63,9 +63,13 @@ impl Keyspace {
     /// yields each change that this replica stores, whichever replica wrote it.
     /// [`Watcher::load`] returns the present documents all at once.
     ///
-    /// A slow watcher delays no write and never fails. It skips to the newest value of each key,
-    /// and never goes back to an older one. Changes of different keys come in any order, and a
+    /// A watcher that you read slowly delays no write, and does not fail for being slow. If a key
+    /// changes several times before you read it, the watcher yields only the newest value, and it
+    /// never goes back to an older one. Changes of different keys come in any order, and the same
     /// value may come twice.
+    ///
+    /// On a new replica, the watcher lacks keys until the replica has copied the store.
+    /// [`Watcher::load`] waits for that copy.
     ///
     /// ```
     /// # use chinwag_store::{Keyspace, ReadError};
