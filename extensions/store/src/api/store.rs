@@ -220,9 +220,10 @@ impl Store {
     /// # Writes before the replica is ready
     ///
     /// A new replica takes writes as soon as a voter knows of it. It also takes writes below
-    /// `Quorum` while it has met no other replica, unless it is on files and [waits for `chinwag
-    /// init`](crate::StoreExtension::may_found). The other replicas then do not know that it holds
-    /// writes, so they may not list it in [`pending_hand_overs`](Self::pending_hand_overs).
+    /// `Quorum` while it has met no other replica, unless it is on files and
+    /// [waits for `chinwag init`](crate::StoreExtension::may_found). Replicas that it has not met
+    /// do not know that it holds writes, so they may not list it in
+    /// [`pending_hand_overs`](Self::pending_hand_overs).
     ///
     /// Such a write can undo a later delete. Suppose that a replica starts while it is cut off from
     /// the others, and writes a key below `Quorum`. The others then delete that key. If the replica
