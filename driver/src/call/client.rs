@@ -18,14 +18,20 @@ use crate::call::target::Target;
 use crate::message::method::{Message, Method, Received, Streaming, stream_fingerprint};
 use crate::serve::service::{Handler, Service, StreamHandler};
 
-/// A client for the service `S` of one member. It is cheap to create, clone and configure. It holds
-/// no connection and does not keep the node alive.
+/// A client that calls the service `S` of one member. Get it from
+/// [`Node::client`](crate::Node::client), or in a handler from
+/// [`Context::client`](crate::Context::client). If any member can answer, use a
+/// [`Balanced`](crate::Balanced) client instead.
+///
+/// A client is cheap to create, clone and configure, because it holds no connection. It does not
+/// keep its node running, so its calls fail once the last handle of the node is dropped.
 ///
 /// # Which method to use
 ///
-/// Usually, wrap it in the client that [`#[service]`](crate::service) generates, as in
-/// `ShopClient(node.client(peer)).price(3)`. That client has a method for each handler. Without it,
-/// use the first row of this table. A *one-way* message gets no reply.
+/// Usually, wrap this client in the one that [`#[service]`](crate::service) generates, which has a
+/// method for each handler: `ShopClient(node.client(peer)).price(3)`. Without a generated client,
+/// choose a method from this table. Its first row covers most cases. A *one-way* message is a
+/// request that gets no reply.
 ///
 /// | case | call | one-way message | stream |
 /// |---|---|---|---|
@@ -38,11 +44,14 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 ///
 /// # The connection
 ///
-/// The connection belongs to the node, is shared by all clients, and carries calls in both
-/// directions. The first call that needs the connection opens it. When the peer's limit of open
-/// calls is reached, further calls wait until their deadlines, and the waiting callers are served
-/// in rotation. A client and its clones count as one caller, whose calls begin in order.
-/// So give each task a new client, and reuse it, if one task's calls must not delay another's.
+/// All clients of a node share one connection to the member, which also carries the member's calls
+/// to this node. The first call that needs the connection opens it.
+///
+/// A connection allows only [so many](chinwag_core::rpc::Config::in_flight_max) open calls. Further
+/// calls wait, at most until their deadlines. The clients with waiting calls take turns, so that a
+/// busy client cannot starve the others. A client shares its turn with its clones, and their calls
+/// begin in order. So if one task's calls must not delay another's, let each task create its own
+/// client and keep it.
 pub struct Client<S> {
     pub(super) target: Target,
     service: PhantomData<fn() -> S>,
@@ -65,12 +74,12 @@ impl<S: Service> Client<S> {
     pub(super) const MAILBOX: MailboxId =
         if S::HAS_OWN_MAILBOX { MailboxId::of_service(S::NAME) } else { MailboxId::SHARED };
 
-    /// Calls the member with `message` and returns the reply. Dropping the future cancels the call,
-    /// also at the handler.
+    /// Calls the member with `message`, and returns the reply. Dropping the future cancels the
+    /// call: the member then drops the handler, but does not undo what the handler has done.
     ///
     /// # Errors
-    /// The [`Status`] that the handler returned, or one that says why the call failed otherwise.
-    /// [`Status::may_have_run`] says whether the handler may have run.
+    /// The [`Status`] that the handler returned, or one that says why no reply arrived. Check
+    /// [`Status::may_have_run`] before you repeat the call, or its handler could run twice.
     pub async fn call<M: Message>(&self, message: &M) -> Result<Received<M::Reply>, Status>
     where
         S: Handler<M>,
@@ -96,20 +105,21 @@ impl<S: Service> Client<S> {
         receive::<M>(arrived.body)
     }
 
-    /// Returns a builder for one call, one-way message or stream of any [`Method`]. It can add
-    /// headers and attachments, and returns those of the reply.
+    /// Returns a builder for one call, one-way message or stream of any [`Method`]. Use the builder
+    /// to add headers and attachments to the request, or to read those of the reply.
     pub fn request<'a, M: Method>(&'a self, body: &'a M::Request) -> Request<'a, Self, M> {
         Request::new(self, body)
     }
 
     /// Sends a one-way message, which gets no reply. Waits while the receiver has no capacity, and
-    /// returns once this node has accepted the message for delivery.
+    /// returns once this node has accepted the message for delivery. The receiver may not have the
+    /// message yet.
     ///
-    /// Unless either node is declared gone, the handler of an accepted message starts exactly once,
-    /// or the receiver refuses the message. Handlers start in order within a
-    /// [mailbox](Service::HAS_OWN_MAILBOX), the receiver's queue of one-way messages.
-    /// To learn whether all handlers have started, send through a [`sender`](Self::sender), and
-    /// flush it.
+    /// The message's handler starts exactly once, unless the receiver refuses the message, or
+    /// either node drops the other from its member list. The receiver queues messages in a
+    /// [mailbox](Service::HAS_OWN_MAILBOX), and starts their handlers in order. To learn whether
+    /// all handlers have started, send the messages through a [`sender`](Self::sender), and flush
+    /// it:
     ///
     /// ```
     /// # use chinwag::messages::{Layouts, Message};
@@ -132,15 +142,19 @@ impl<S: Service> Client<S> {
     /// # }
     /// ```
     ///
-    /// The client's timeout and deadline limit only the wait for capacity: the message itself has
-    /// no deadline. The node's default timeout counts from the receiver's last progress. A send
-    /// that fails or is dropped has sent nothing, so it can be a branch of `select!`.
+    /// The message itself has no deadline, so the client's timeout and deadline limit only the wait
+    /// for capacity. If the client sets no timeout, the node's default applies, and starts anew
+    /// whenever the receiver makes progress. A send that fails or is dropped has sent nothing, so
+    /// you can use it as a branch of `select!`.
     ///
-    /// The handlers of two full mailboxes could deadlock by sending to each other. So inside a
-    /// handler, the wait ends once the receiver has made no progress for `room_wait_max`, and the
-    /// message is queued as by [`Client::one_way`]. Further handlers then queue their messages
-    /// without waiting, until that message has started its handler, and for at least
-    /// `room_wait_max`.
+    /// # Sending from a handler
+    ///
+    /// Suppose that the handlers of two full mailboxes send to each other. Each would wait for the
+    /// other to make room. So inside a handler, `send` stops waiting once the receiver has made no
+    /// progress for [`room_wait_max`](chinwag_core::rpc::Config::room_wait_max), and queues the
+    /// message as [`Client::one_way`] does. Further handlers then queue their messages without
+    /// waiting. They wait again once that first message has started its handler, and at least
+    /// `room_wait_max` has passed.
     ///
     /// # Errors
     /// A [`Status`] that says why the message was not accepted: `DeadlineExceeded` if the receiver
@@ -152,15 +166,16 @@ impl<S: Service> Client<S> {
         self.target.send_one_way(Self::MAILBOX, self.outbound::<M>(message)?).await
     }
 
-    /// Sends like [`Client::send`], but never waits: the message is queued until its receiver has
-    /// capacity.
+    /// Sends like [`Client::send`], but never waits, so code that cannot await can use it. This
+    /// node queues the message until the receiver has capacity.
     ///
-    /// The message has no deadline, even if the client has one. If it can become stale, give it a
-    /// time that its handler checks.
+    /// The message has no deadline, even if the client has one, so it can arrive late. If a late
+    /// message would do harm, put an expiry time into it, and let the handler check that time.
     ///
     /// # Errors
-    /// A [`Status`] that says why the message was not accepted: `Overloaded` while `request_budget`
-    /// bytes of messages are queued for the mailbox.
+    /// A [`Status`] that says why the message was not accepted. Its code is `Overloaded` if
+    /// [`request_budget`](chinwag_core::rpc::Config::request_budget) bytes of messages are already
+    /// queued for the receiver's mailbox.
     pub fn one_way<M: Message>(&self, message: &M) -> Result<(), Status>
     where
         S: Handler<M>,
@@ -168,8 +183,9 @@ impl<S: Service> Client<S> {
         self.target.one_way(Self::MAILBOX, self.outbound::<M>(message)?)
     }
 
-    /// Opens a streaming call, in which caller and handler can send chunks. Returns without waiting
-    /// for the member, so a missing handler is reported later, in place of a chunk or of the reply.
+    /// Opens a streaming call, in which the caller and the handler can send data in pieces, called
+    /// *chunks*. It returns without waiting for an answer from the member. So if the member lacks
+    /// the method, you get that error later, when you read a chunk or the reply.
     ///
     /// ```
     /// # use chinwag::messages::{Layouts, Message, Never};

@@ -12,9 +12,9 @@ use crate::serve::service::Service;
 use crate::stats::trace::Parent;
 
 impl Context {
-    /// Returns a client for calls from this handler to `peer`. Its calls end by the deadline of the
-    /// handler's own call, whatever their timeout, and their spans are children of the handler's
-    /// span.
+    /// Returns a client with which this handler can call `peer`. Its calls end at the handler's own
+    /// deadline at the latest, because the handler's caller waits no longer. A shorter timeout
+    /// still applies. The calls also continue the handler's trace, as children of its span.
     pub fn client<S>(&self, peer: impl Into<NodeId>) -> Client<S> {
         Client::new(self.target(peer.into()))
     }

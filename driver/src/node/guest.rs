@@ -44,20 +44,24 @@ use crate::shared::{EndsWithRuntime, Shared};
 use crate::stats::counters::{Role, Stats};
 use crate::stats::interceptor::Interceptor;
 
-/// A program that calls the services of a cluster without being a member: a tool, a batch job, a
-/// web front end. Cheap to clone: every clone is the same guest.
+/// A handle with which a program calls the services of a cluster without being a member. Use it in
+/// a tool, a batch job or a web front end.
 ///
-/// A guest knows the members and selects among them as a [`Node`] does. One member streams the
-/// member list to it, and another takes over if that member goes. A guest is in no member list,
-/// counts in no quorum, listens on no port, and offers no services. Services can see that the
-/// caller says that it is a guest ([`Caller::is_guest`], or [`CallInfo::is_guest`] in an
-/// interceptor). With the secret or a member's certificate, it could join instead. To limit what a
-/// program can do, give it only a [guest's certificate](GuestBuilder::certificates).
+/// A guest knows the members, and chooses among them as a [`Node`] does. It *follows* one member,
+/// which streams the member list to it. If that member fails or leaves, the guest follows another.
+/// The guest itself is in no member list, counts in no quorum, listens on no port, and offers no
+/// services.
+///
+/// A guest is cheap to clone, and every clone is the same guest. Dropping the last clone ends the
+/// guest, even if its clients remain, so keep a clone for as long as you make calls.
+///
+/// A handler can see whether its caller claims to be a guest ([`Caller::is_guest`]), and so can an
+/// interceptor ([`CallInfo::is_guest`]). That claim does not limit the caller, because a program
+/// with the cluster's secret or a member's certificate could join instead. To limit what a program
+/// can do, give it only a [guest's certificate](GuestBuilder::certificates).
 ///
 /// If a guest reaches the cluster only through a load balancer, its balanced calls go to the member
 /// that the load balancer has connected it to.
-///
-/// Dropping the last clone ends the guest.
 ///
 /// [`Caller::is_guest`]: crate::server::Caller::is_guest
 /// [`CallInfo::is_guest`]: crate::server::CallInfo::is_guest
@@ -122,9 +126,12 @@ pub struct Guest {
 }
 
 impl Guest {
-    /// Returns a builder for a guest that first contacts `seeds`, written as for
-    /// [`Builder::seeds`]. Finish it with [`GuestBuilder::connect_on`]. An adapter crate's `Guest`
-    /// has a `builder` that finishes with `connect()`.
+    /// Returns a builder for a guest. `seeds` are the addresses of the members that the guest
+    /// contacts first, written as for [`Builder::seeds`].
+    ///
+    /// Finish this builder with [`GuestBuilder::connect_on`], which takes a runtime. Most programs
+    /// use the builder of their runtime's guest instead, such as `chinwag::tokio::Guest`, and
+    /// finish it with `connect()`.
     ///
     /// [`Builder::seeds`]: crate::Builder::seeds
     pub fn builder<T: Into<String>>(seeds: impl IntoIterator<Item = T>) -> GuestBuilder<OnRuntime> {
@@ -145,17 +152,18 @@ impl Guest {
         self.node.id()
     }
 
-    /// Returns the latest member list, as streamed by the member that this guest follows. While no
-    /// member answers, the last list stays. [`Snapshot::local`] is the guest, which is not counted,
-    /// and [`Snapshot::gone`] has the members that died or left most recently.
+    /// Returns the latest member list that the guest has received from the member that it follows.
+    /// While no member answers, the guest keeps its last list. If the host of the followed member
+    /// fails, the list can be out of date for 10 s.
     ///
-    /// If the host of the followed member fails, the list can be out of date for 10 s.
+    /// In this list, [`Snapshot::local`] is the guest itself, which does not count as a member.
+    /// [`Snapshot::gone`] has the members that died or left most recently.
     pub fn members(&self) -> Members {
         self.node.members()
     }
 
-    /// Subscribes to changes of the member list, starting from the current list. A guest gets no
-    /// other events.
+    /// Subscribes to changes of the member list, starting from the current list. Unlike a node, a
+    /// guest gets no other events, such as broadcasts.
     pub fn watch(&self) -> Watch {
         self.node.watch()
     }
@@ -180,7 +188,7 @@ impl Guest {
     /// Returns a client for the member that advertises `addr`, like [`Node::client_at`].
     ///
     /// # Errors
-    /// `Unavailable` if the view has no such member.
+    /// `Unavailable` if no live member advertises `addr`.
     pub fn client_at<S: Service>(&self, addr: SocketAddr) -> Result<Client<S>, Status> {
         self.node.client_at(addr)
     }
@@ -229,20 +237,22 @@ impl Guest {
     }
 
     /// Closes the connection to `peer` unless it is in use, and returns whether it did. The next
-    /// call connects again. An idle connection closes by itself after
-    /// [`IDLE_MAX`](crate::limits::IDLE_MAX), unless its member lacks the service of a balanced
-    /// call. So this is for tools that visit more members than they have file descriptors.
+    /// call connects again.
+    ///
+    /// Only a tool that visits more members than it has file descriptors needs this, because an
+    /// idle connection closes by itself after [`IDLE_MAX`](crate::limits::IDLE_MAX). The exception
+    /// is a connection to a member that lacks the service of a balanced call, which stays open.
     pub fn disconnect(&self, peer: impl Into<NodeId>) -> bool {
         let link = self.node.shared().links.find(peer.into());
         link.is_some_and(|link| link.close_if_quiet(self.now()))
     }
 
-    /// Chooses members, as [`Node::select`]. A quorum is a majority of the members: the guest does
-    /// not count.
+    /// Chooses members, as [`Node::select`] does. The guest does not count towards a quorum, so a
+    /// quorum is a majority of the members.
     ///
     /// # Errors
-    /// [`SelectError`] if there are too few members for `level`, or if a quorum level picks nobody.
-    /// `LocalQuorum` does so if no member is in the guest's data centre.
+    /// [`SelectError`] if there are too few members for `level`, or if a quorum would be empty. For
+    /// example, `LocalQuorum` fails if no member is in the guest's data centre.
     pub fn select(&self, level: Consistency) -> Result<Picks, SelectError> {
         self.node.select(level)
     }
@@ -259,8 +269,8 @@ impl Guest {
         self.node.select_by(selector, level)
     }
 
-    /// Returns the `count` members that own `key`. [`Node::owners`] returns the same on the
-    /// members.
+    /// Returns the `count` members that own `key`. A member with the same member list gets the same
+    /// result from [`Node::owners`].
     ///
     /// # Errors
     /// [`SelectError`] if the cluster has fewer than `count` members.
@@ -296,8 +306,8 @@ impl Guest {
         self.node.set_selector(selector);
     }
 
-    /// Adds an interceptor around the guest's calls. It runs inside the interceptors that were
-    /// added before it.
+    /// Adds an interceptor around the guest's calls. Interceptors that were added earlier see each
+    /// call before this one does, and see its end after it.
     pub fn add_interceptor(&self, interceptor: impl Interceptor) {
         self.node.add_interceptor(Role::Outbound, interceptor);
     }
@@ -307,8 +317,9 @@ impl Guest {
         self.node.clock()
     }
 
-    /// Returns a handle to rotate the guest's keys or reload its certificates as on a member, or
-    /// `None` if it has neither. With only a certificate, its keyring has one unused random key.
+    /// Returns a handle with which you can rotate the guest's keys or reload its certificates, as
+    /// on a member. Returns `None` if the guest has neither a secret nor a certificate. If it has
+    /// only a certificate, the handle lists one random key, which is never used.
     #[cfg(feature = "secure")]
     pub fn security(&self) -> Option<Security<'_>> {
         self.node.security()
@@ -341,7 +352,7 @@ impl Guest {
     }
 
     /// Ends the guest, and waits until its connections are closed and all of its tasks have ended,
-    /// as [`Node::shutdown`]. Calls in flight end.
+    /// as [`Node::shutdown`] does. Calls that are still open fail.
     pub async fn shutdown(&self) {
         self.node.shutdown().await;
     }

@@ -507,11 +507,13 @@ impl Node {
 }
 
 impl Context {
-    /// Returns the node that runs the handler, or `None` once its last handle is dropped. The
-    /// result keeps the node alive, so do not store it in the service.
+    /// Returns the node that runs the handler, or `None` once the node's last handle is dropped. Do
+    /// not store the result in the service, because the node and its service would then keep each
+    /// other alive.
     ///
-    /// It is a `chinwag::Node`. For a function that takes an adapter's `Node`, convert it with
-    /// `into`, or let the function take a `&chinwag::Node`, which accepts both.
+    /// The result is a `chinwag::Node`, whose type names no runtime. If a function takes a
+    /// runtime's node, such as `chinwag::tokio::Node`, convert the result with `into`. Or let the
+    /// function take a `&chinwag::Node`, which accepts both types.
     pub fn node(&self) -> Option<Node> {
         self.shared().handle().map(Node::from_handle)
     }

@@ -160,10 +160,12 @@ impl Node {
 }
 
 impl Context {
-    /// Waits until the handler's node has announced its leave, or has ended. A long poll should
-    /// end then: its client's next call goes to another node, and the leave would wait for it until
-    /// `drain_timeout`. A [subscription](crate::messages::Streaming::IS_SUBSCRIPTION) ends by
-    /// itself.
+    /// Waits until the handler's node has announced its leave, or has ended.
+    ///
+    /// A handler that waits long for an event, as in a long poll, should return then. Otherwise it
+    /// delays the leave until `drain_timeout` runs out, while its caller could already ask another
+    /// node. A [subscription](crate::messages::Streaming::IS_SUBSCRIPTION) does not need this,
+    /// because the leave ends it.
     pub fn leaving(&self) -> Leaving {
         Leaving::new(&self.shared().node.life, Phase::Announced)
     }

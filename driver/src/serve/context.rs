@@ -19,8 +19,14 @@ use crate::message::attachments::Attachments;
 use crate::shared::SharedRef;
 use crate::stats::trace::TraceContext;
 
-/// The call that a handler answers: its caller, deadline, headers and attachments. A clone refers
-/// to the same call.
+/// A handler's information about the call that it answers: the caller, the deadline, the headers
+/// and the attachments. To get it, give the handler a parameter `cx: &Context`.
+///
+/// A handler that calls other services should use [`client`](Self::client) or
+/// [`balanced`](Self::balanced), because their calls inherit the handler's deadline and trace.
+///
+/// A clone refers to the same call. Headers and attachments that a clone adds after the handler has
+/// returned are not sent.
 pub struct Context {
     shared: SharedRef,
     caller: Caller,
@@ -108,14 +114,15 @@ impl Context {
         Answer { headers, attachments: attachments.into(), result }
     }
 
-    /// Returns the identity of the caller. [`Caller::proof`] says how far it is verified.
+    /// Returns the identity of the caller. Check [`Caller::proof`] before you trust the id, because
+    /// a caller without a certificate can claim any id.
     pub fn caller(&self) -> Caller {
         self.caller
     }
 
-    /// Returns the time at which the caller stops waiting, on the runtime's monotonic clock, or
-    /// `None` if there is no deadline. The handler is dropped at that time. The sender of a one-way
-    /// message sets none.
+    /// Returns the time at which the caller stops waiting, on the runtime's monotonic clock. The
+    /// node drops the handler at that time. Returns `None` if the call has no deadline, and for a
+    /// one-way message.
     pub fn deadline(&self) -> Option<Instant> {
         self.request.deadline
     }
@@ -125,7 +132,7 @@ impl Context {
         Some(self.request.deadline?.since(self.shared.node.runtime.now().mono))
     }
 
-    /// Returns the metadata sent with the call.
+    /// Returns the request's headers: the named values that the caller or an interceptor has added.
     pub fn headers(&self) -> &Headers {
         &self.request.headers
     }
@@ -136,33 +143,41 @@ impl Context {
         &self.request.attachments
     }
 
-    /// Adds an attachment of raw bytes to the answer. More than
-    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX) attachments make the answer
-    /// `TooLarge`. They are sent only if the handler succeeds.
+    /// Adds an attachment of raw bytes to the answer. Attachments are sent only if the handler
+    /// succeeds. If there are more than
+    /// [`ATTACHMENTS_MAX`](chinwag_core::rpc::config::ATTACHMENTS_MAX), the call fails with
+    /// `TooLarge`.
     pub fn attach(&self, bytes: impl Into<Bytes>) {
         // The conversion is user code, so it runs before the lock is taken.
         let bytes = bytes.into();
         lock(self.beside.get_or_init(Arc::default)).attachments.push(bytes);
     }
 
-    /// Sets a header of the answer, whether that is a reply or a failure. It replaces an earlier
-    /// value of `key`. For a one-way message, nothing is sent.
+    /// Sets a header of the answer, and replaces an earlier value of `key`. The header is sent
+    /// whether the handler succeeds or fails. A one-way message has no answer, so this has no
+    /// effect there.
     ///
     /// # Errors
-    /// [`HeadersError`] if the key is empty or too long, or the headers exceed 32 KiB in total.
-    /// Headers beyond the caller's limit make the answer `TooLarge`.
+    /// [`HeadersError`] if the key is empty or too long, or the headers exceed 32 KiB in total. The
+    /// caller may have a lower limit, its
+    /// [`headers_len_max`](chinwag_core::rpc::Config::headers_len_max). If the headers exceed only
+    /// that limit, this method succeeds, but the call fails with `TooLarge`.
     pub fn set_header(&self, key: &str, value: &[u8]) -> Result<(), HeadersError> {
         lock(self.beside.get_or_init(Arc::default)).headers.set(key, value)
     }
 
-    /// Returns the caller's hybrid logical clock at the time of sending. This node's clock has
-    /// already advanced past it, so every timestamp that it makes from now on is later.
+    /// Returns the time on the caller's [`Clock`](crate::Clock) at which it sent the request. This
+    /// node's clock has already advanced past that time, so every timestamp that the handler makes
+    /// is later.
+    ///
+    /// The exception is a caller whose clock is more than [`drift_max`](crate::Builder::drift_max)
+    /// ahead of this node's. The handler still runs, but this node's clock does not advance.
     pub fn stamp(&self) -> Timestamp {
         self.request.stamp
     }
 
-    /// Returns the call's trace context: that of the handler's span, or the caller's if this node
-    /// creates no span.
+    /// Returns the call's position in a distributed trace, or `None` if the call is in no trace. It
+    /// names the handler's span, or the caller's span if this node creates none.
     pub fn trace(&self) -> Option<TraceContext> {
         self.request.trace.as_deref().copied().or_else(|| TraceContext::of(&self.request.headers))
     }

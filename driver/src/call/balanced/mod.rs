@@ -54,10 +54,11 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// The least time for which a call waits for one member before it moves to another.
 const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 
-/// A client that spreads calls to the service `S` over the members; see
-/// [`Node::balanced`](crate::Node::balanced).
+/// A client that chooses a member for each call to the service `S`, and retries a failed call on
+/// another member when that is safe. Get it from [`Node::balanced`](crate::Node::balanced).
 ///
-/// Usually, wrap it in the client that [`#[service]`](crate::service) generates, and keep that:
+/// Usually, wrap it in the client that [`#[service]`](crate::service) generates, and keep the
+/// generated client for all your calls:
 ///
 /// ```
 /// use std::time::Duration;
@@ -81,42 +82,56 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// }
 /// ```
 ///
-/// It calls the other members in turn, whatever their data centres, unless you set a
-/// [`selector`](Self::selector). [`including_local`](Self::including_local) adds this node,
-/// [`among`](Self::among) restricts it to a group, and [`by_key`](Self::by_key) calls the owner of
-/// a key.
+/// By default, it calls the other members in turn, whatever their data centres. A
+/// [`selector`](Self::selector) sets another rule for choosing.
+/// [`including_local`](Self::including_local) lets the client call its own node too,
+/// [`among`](Self::among) restricts it to a group of members, and [`by_key`](Self::by_key) sends
+/// the calls for one key to the same member.
 ///
 /// # The choice of a member
 ///
-/// A call goes to these members only if no better one is left:
+/// The node remembers how its recent calls went, and all its balanced clients share that knowledge.
+/// They call these members only if no better member is left:
 ///
-/// - members that have lacked the service or the method, until they are found to have it;
-/// - members whose last dial has failed or was slow;
-/// - *silent* members, whose connection brings no bytes although they were pinged;
-/// - *sick* members, whose recent calls have all failed or hang. They get a trial call now and
-///   then. A missed deadline is a failure here. An `AppError` is none, unless it is an error of the
-///   store that is due to the member.
+/// - A member that has lacked the service or the method, until the node learns that the member has
+///   it now.
+/// - A member to which the last attempt to connect has failed or was slow.
+/// - A *silent* member, which has sent nothing on its connection although the node has pinged it.
+/// - A *sick* member, on which the recent calls of the method have all failed or still hang. It
+///   gets a trial call now and then, to show whether it has recovered.
 ///
-/// A slow member gets fewer calls. All clients of a node share these observations. Streams and
-/// calls by key still go to sick and slow members. A selector that
-/// [allows no ejection](NodeSelector::allows_ejection) keeps its choice of a sick, slow or silent
-/// member. Only a call by key passes over a silent one.
+/// A missed deadline counts towards sickness. An `AppError` does not, because the request may be at
+/// fault. The exception is an error of the store that is [due to the member](Service::NEEDS), as
+/// when that member alone is cut off from the store's replicas.
 ///
-/// If the chosen member has no capacity, the call waits, and may move to a member that has some.
+/// A slow member gets fewer calls. A member that fails quickly could look fast, so the client also
+/// counts error replies. If a reply can hold an error, declare it with `reply = Result<T, E>`, so
+/// that the client recognises an `Err`. Such a reply makes no member sick.
+///
+/// Streams and calls by key still go to sick and slow members, but they avoid silent ones. If a
+/// selector [allows no ejection](NodeSelector::allows_ejection), the client calls the member that
+/// the selector chooses, even if that member is sick, slow or silent.
+///
+/// If the chosen member has no capacity, the call waits. While it waits, it may move to a member
+/// that has capacity.
 ///
 /// # Retries
 ///
-/// A failed call is retried on another member
+/// A failed call is retried on another member in three cases:
 ///
-/// - if it is certain that no handler has run ([`Status::may_have_run`] is `false`). A call
-///   [by key](Self::by_key) is retried in fewer cases;
-/// - if the method is [`IDEMPOTENT`](Message::IDEMPOTENT), and the connection or the member was
-///   lost during the call;
-/// - if the method is idempotent, [needs](Service::NEEDS) the store, and has returned an error of
-///   the store that is due to the member.
+/// - No handler has run, which means that [`Status::may_have_run`] is `false`.
+/// - The method is [`IDEMPOTENT`](Message::IDEMPOTENT), and the call has failed with
+///   `ConnectionLost`, `PeerGone`, `Unavailable` or `Overloaded`. That includes a handler that
+///   returns one of these codes.
+/// - The method is idempotent and [needs](Service::NEEDS) the store, and its handler has returned
+///   an error of the store that is due to the member.
 ///
-/// A call is not retried after any other answer of its handler, or if it is too large. All its
-/// [`attempts`](Self::attempts) share one deadline, and a retry budget limits the added load.
+/// A call is never retried after `TooLarge`, `PermissionDenied`, `Cancelled` or `DeadlineExceeded`.
+/// A call [by key](Self::by_key) is retried in fewer cases than others.
+///
+/// All [`attempts`](Self::attempts) of a call share one deadline. Retries could make an overload
+/// worse, so those that add to the members' work are limited to [a
+/// share](crate::limits::RETRIES_PERCENT) of all calls.
 ///
 /// [The protocol] has the exact rules and their thresholds.
 ///
@@ -167,19 +182,22 @@ impl<S: Service> Balanced<S> {
         }
     }
 
-    /// Sets the selector that chooses members. The default is the selector that the program has
-    /// given the node. Without either, calls go to all members in turn.
+    /// Sets the *selector*, which is the rule that chooses a member for each call. The default is
+    /// the [node's selector](crate::Node::set_selector). If the program has set neither, calls go
+    /// to the members in turn.
     ///
     /// If the selector has a fixed order, retries follow that order. To call the owner of a key,
-    /// use [`by_key`](Self::by_key): with [`Rendezvous`] alone, an owner would skip itself.
+    /// use [`by_key`](Self::by_key), and not the selector [`Rendezvous`]. With that selector alone,
+    /// the client would skip its own node even for the keys that this node owns.
     #[must_use]
     pub fn selector(mut self, selector: impl NodeSelector + 'static) -> Self {
         self.policy = Policy::Selector(Arc::new(selector));
         self
     }
 
-    /// Returns a clone that calls the owner of `key`, which may be this node. It replaces the
-    /// selector, and is cheap enough to call for each request.
+    /// Returns a clone of this client that calls the *owner* of `key`: the member that a hash of
+    /// the key picks, which may be this node. The clone ignores any selector. This method is cheap
+    /// enough to call for each request.
     ///
     /// ```
     /// use chinwag_tokio::{Balanced, Status, service};
@@ -198,31 +216,43 @@ impl<S: Service> Balanced<S> {
     /// }
     /// ```
     ///
-    /// It ranks the members as [`Node::owners`](crate::Node::owners) does, within the group if
-    /// [`among`](Self::among) sets one, and calls the first that has the service. Once views and
-    /// services have been stable for 5 s, all nodes and guests call the same member. A leaving node
-    /// stops choosing itself at its announcement, unless no other member is left.
+    /// The client ranks the members for the key as [`Node::owners`](crate::Node::owners) does, and
+    /// calls the first one that has the service. With [`among`](Self::among), it ranks only the
+    /// group's members. Once the members and their services have not changed for 5 s, all nodes and
+    /// guests call the same member. A node that has announced its leave no longer chooses itself,
+    /// unless no other member is left.
     ///
-    /// A key has one owner for all methods of the service. So if the owner lacks the method or has
-    /// other types for it, the call fails with `UnknownMethod` or `SchemaMismatch`. An
-    /// interceptor's refusal ends the call too, unless its code says that the owner is absent or
-    /// overloaded, as `Unavailable` and `Overloaded` do.
+    /// **The owner is not exclusive.** If the owner is overloaded, unreachable or
+    /// [silent](Self#the-choice-of-a-member), the call goes to the next member in rank. Two nodes
+    /// with different member lists can also choose different owners. If only one node may serve a
+    /// key at a time, use the slots of `chinwag::leases`.
     ///
-    /// The same holds for [`needs`](crate::Service::NEEDS). If the owner refuses only some methods
-    /// for an unmet condition, their calls fail. The key moves if the owner refuses all methods, or
-    /// is still in its set-up.
+    /// # When a call stays with the owner
     ///
-    /// A node that has never joined would own every key. So a call waits for the first join, within
-    /// its timeout, or for 5 s if it has none. It then fails without being sent. A node without
-    /// seeds, or with only itself as a seed, does not wait.
+    /// A key has one owner for all methods of the service, because one method could otherwise miss
+    /// what another has written. So in these cases the call fails, and does not go to the next
+    /// member:
     ///
-    /// A [subscription](Streaming::IS_SUBSCRIPTION) ends when its key moves. Any other stream stays
-    /// with the member on which it was opened.
+    /// - The owner lacks the method (`UnknownMethod`), or has other types for it
+    ///   (`SchemaMismatch`).
+    /// - An interceptor refuses the call. But the call does move if the refusal's code says that
+    ///   the owner is absent or overloaded, as `Unavailable` and `Overloaded` do.
+    /// - The owner refuses the method because a condition that it [needs](crate::Service::NEEDS) is
+    ///   unmet, but still serves other methods. The key does move if the owner refuses all methods,
+    ///   or is still in its set-up.
+    /// - The owner is sick, which means that its handlers fail or hang.
     ///
-    /// **The owner is not exclusive.** An owner that is overloaded, unreachable or
-    /// [silent](Self#the-choice-of-a-member) is passed over for the next in rank, and views can
-    /// differ. A sick owner, whose handlers fail or hang, is not passed over. For one owner at a
-    /// time, use the slots of `chinwag-leases`.
+    /// # Before the first join
+    ///
+    /// A node that has never joined knows no other member, and would take every key for its own. So
+    /// a call waits for the node's first join, within its timeout, or for 5 s if it has none. If
+    /// the node has not joined by then, the call fails without being sent. A node without seeds, or
+    /// with only itself as a seed, is a cluster of one, and does not wait.
+    ///
+    /// # Streams
+    ///
+    /// A [subscription](Streaming::IS_SUBSCRIPTION) ends when its key moves to another owner. Any
+    /// other stream stays with the member on which it was opened.
     #[must_use]
     pub fn by_key(&self, key: impl AsRef<[u8]>) -> Self {
         Self { policy: Policy::Key(Rendezvous::new(key.as_ref())), ..self.clone() }
@@ -235,9 +265,12 @@ impl<S: Service> Balanced<S> {
         self
     }
 
-    /// Lets the selector choose this node too, like any member of its data centre. With
-    /// [`among`](Balanced::among), the node must be in the group. It changes nothing on a guest.
-    /// A node that leaves or is evicted is chosen only until its handlers and guards have ended.
+    /// Lets the client call this node too. The selector then treats the node like any other member
+    /// of its data centre. With [`among`](Balanced::among), the node is called only if it is in the
+    /// group. On a guest, this method has no effect, because a guest has no services.
+    ///
+    /// A node that is leaving or was evicted can still choose itself, but only until its running
+    /// handlers have ended and its [guards](crate::Node::work_guard) are dropped.
     #[must_use]
     pub fn including_local(mut self) -> Self {
         self.includes_local = true;
@@ -245,13 +278,19 @@ impl<S: Service> Balanced<S> {
     }
 
     /// Sets the maximum number of attempts per call, including the first. 0 counts as 1. The
-    /// default is [`RETRY_ATTEMPTS_DEFAULT`]. Unless the limit is lower than that, members that
-    /// lack the service or the method do not count, nor do those whose method
-    /// [needs](Service::NEEDS) a condition that they have never met, nor up to 32 members that are
-    /// leaving. For a stream that sends chunks, that holds with any limit.
+    /// default is [`RETRY_ATTEMPTS_DEFAULT`].
     ///
-    /// With fewer than three attempts, a call can fail while the node learns which members have the
-    /// service. To avoid that, publish a role in the metadata, and use [`among`](Self::among).
+    /// During a rollout, many members may be unable to take a call. So these members do not use up
+    /// an attempt:
+    ///
+    /// - members that lack the service or the method;
+    /// - members that have never yet met a condition that the method [needs](Service::NEEDS);
+    /// - up to 32 members that are leaving.
+    ///
+    /// With a limit below the default, those members do use up attempts, unless the call is a
+    /// stream that sends chunks. A call can then fail while the node is still learning which
+    /// members have the service. To avoid that, mark the members that have the service in their
+    /// metadata, and call only them with [`among`](Self::among).
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);
@@ -262,12 +301,13 @@ impl<S: Service> Balanced<S> {
     /// the reply.
     ///
     /// # Errors
-    /// The status of the last attempt, not counting members that lack the method unless all do.
-    /// `Unavailable` if there is no other member at all.
-    /// [`Status::may_have_run`] is `true` if that holds for any attempt.
+    /// The status of the last attempt. An attempt on a member that lacks the method is reported
+    /// only if all tried members lack it. The code is `Unavailable` if there is no member to call.
+    /// [`Status::may_have_run`] is `true` if a handler may have run in any attempt.
     ///
-    /// If no handler has run and a member has answered `UnknownMethod`, that status takes the place
-    /// of `UnknownService`, `Unavailable` or `PeerGone`. You can then fall back to an older method.
+    /// Suppose that one member answers `UnknownMethod`, and the last attempt fails with
+    /// `UnknownService`, `Unavailable` or `PeerGone`. If no handler has run, the call returns
+    /// `UnknownMethod`, so that you can fall back to an older method which that member has.
     pub async fn call<M: Message>(&self, message: &M) -> Result<Received<M::Reply>, Status>
     where
         S: Handler<M>,
@@ -289,8 +329,8 @@ impl<S: Service> Balanced<S> {
         self.call_body::<M, _>(RequestBody::Value(request), Envelope::of, |reply| reply.body).await
     }
 
-    /// Returns a builder for one call or stream of any [`Method`]. It can add headers and
-    /// attachments, and returns those of the reply.
+    /// Returns a builder for one call or stream of any [`Method`]. Use the builder to add headers
+    /// and attachments to the request, or to read those of the reply.
     pub fn request<'a, M: Method>(&'a self, body: &'a M::Request) -> Request<'a, Self, M> {
         Request::new(self, body)
     }
@@ -365,20 +405,21 @@ impl<S: Service> Balanced<S> {
 
     /// Opens a streaming call on some member, as [`Client::open`](crate::Client::open) does.
     ///
-    /// If the method has no chunks from the caller, as in a download, and a member refuses the
-    /// call before its handler runs, the call moves to another member.
+    /// Suppose that the member refuses the call before its handler runs. If the caller sends no
+    /// chunks, as in a download, the call moves to another member.
     ///
-    /// An *upload*, which is a call that sends chunks, cannot move. So before this node's first
-    /// upload of a method to a member, `open` asks whether the member has the method, and otherwise
-    /// chooses another. That takes one round trip, and is repeated after the member has restarted.
+    /// An *upload*, which is a call that sends chunks, cannot move, because the chunks that it has
+    /// sent would be lost. So before this node's first upload of a method to a member, `open` asks
+    /// whether the member has the method, and chooses another member if not. The question takes one
+    /// round trip, and is asked again after the member has restarted. The member can still refuse
+    /// the upload if it has removed the service since, or has just begun to leave. The handler has
+    /// then not run, so you can open the upload again.
     ///
-    /// Of the members that have lacked the method in the last 3 s, an upload asks only one, or two
-    /// if only some of them have the service. It asks those that have lacked it earlier all at
-    /// once. A subscription skips recent refusers too, but only if another has just found no
-    /// server, as in a loop that reopens it.
-    ///
-    /// An upload can still be refused if the member has removed the service since, or has just
-    /// begun to leave. It has then never run, so you can open it again.
+    /// A loop that keeps opening a stream which no member serves should not ask every member each
+    /// time. So an upload asks only one of the members that have lacked the method in the last 3 s,
+    /// or two if only some of them have the service. It asks the members that have lacked the
+    /// method before that time all at once. A subscription also skips the members that have lacked
+    /// the method recently, but only if another subscription has just found no member to serve it.
     ///
     /// # Errors
     /// As [`Balanced::call`].

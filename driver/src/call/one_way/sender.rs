@@ -48,8 +48,9 @@ pub struct OneWaySender<S> {
 }
 
 impl<S> Client<S> {
-    /// Returns a new sender with this client's options. Create it before you send: its
-    /// [`flush`](OneWaySender::flush) covers only the messages that go through it.
+    /// Returns a *sender*: a client with the same options that keeps track of its one-way messages.
+    /// Create it before the first message, because its [`flush`](OneWaySender::flush) covers only
+    /// the messages that were sent through it.
     pub fn sender(&self) -> OneWaySender<S> {
         let tally = Arc::<Tally>::default();
         let mut client = self.clone();
