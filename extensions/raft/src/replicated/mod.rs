@@ -57,25 +57,34 @@ const TARGET: &str = "chinwag::raft";
 /// The default timeout of an operation. It is long enough to replace a leader whose host is lost.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
-/// The handle of a replicated [`StateMachine`]: feature `redb`.
+/// A handle for writing to and reading from a replicated [`StateMachine`]: feature `redb`.
 ///
-/// It works on any node and in any task, and finds the leader by itself. Writes and reads are
-/// linearizable. It is cheap to clone, and does not keep its node alive. Dropping it stops nothing.
+/// Each node that calls [`start`](Self::start) runs one *replica* of the state machine, and the
+/// replicas form a Raft *group*. The *voters* are the replicas that count towards a majority. They
+/// elect a *leader*, which puts all commands into one order, the *log*.
 ///
-/// Every wait is cancel-safe, but a cancelled `write`, `set_voters`, `stop` or `backup` may still
-/// take effect. Concurrent writes have no promised order.
+/// The handle finds the leader by itself, so it works on any node and in any task. It is cheap to
+/// clone. It does not keep its node alive, and dropping it does not stop the replica.
+///
+/// [`write`](Self::write) and [`read`](Self::read) are linearizable: each takes effect at one
+/// moment during its call. Concurrent writes may be applied in any order, so await one write before
+/// you begin another that must follow it.
+///
+/// You can drop the future of any method. But a dropped `write`, `set_voters`, `stop` or `backup`
+/// may still take effect.
 ///
 /// # Overload
 ///
-/// Writes wait in one queue for each group or shard. Those that cannot finish in time fail as
-/// `Overloaded`, or time out. So limit the concurrent writes of a batch job, and let the
-/// [timeout](Self::timeout) cover the longest stall of your disks and links.
+/// Each group has one queue for all its writers. If writes arrive faster than the group can finish
+/// them, some fail as `Overloaded` or time out. So limit the concurrent writes of a batch job. Also
+/// choose a [timeout](Self::timeout) that is longer than the longest stall of your disks and links.
 ///
 /// # Monitoring
 ///
-/// A replica adds the condition `raft NAME`, or `raft NAME shard N`, to [`Node::readiness`]. A
-/// voter or learner meets it while it hears a leader and keeps up. A replica that ends with an
-/// error makes [`Node::health`] fail. The metrics are named `chinwag_raft_*`.
+/// A replica adds a condition to [`Node::readiness`], named `raft NAME` or `raft NAME shard N`. A
+/// voter or [learner](Settings::learner) meets that condition while it hears a leader and keeps up
+/// with the log. If a replica ends with an error, [`Node::health`] fails. The metrics are named
+/// `chinwag_raft_*`.
 ///
 /// [The crate's protocol][rules] has the thresholds, and the rules for overload, slow links, hung
 /// disks and snapshots that differ.
@@ -91,27 +100,41 @@ pub struct Replicated<S: StateMachine> {
 }
 
 impl<S: StateMachine> Replicated<S> {
-    /// Starts this node's replica, with the state before the first command. It does not wait for
-    /// other nodes. The replica runs until [`stop`](Self::stop), a [failure](Self::stopped), or the
-    /// end of the node.
+    /// Starts this node's replica, and returns its handle. Call it at every start of the node.
     ///
-    /// Every node makes this call, at every start, with the ids of the present voters. A replica
-    /// with an empty log founds the group with them once all have started with empty logs, and
-    /// [may found](Settings::may_found): beyond loopback, an operator runs `chinwag init` once.
-    /// Otherwise the log knows the voters. A node that is no voter can write and read, and holds no
-    /// copy until [`set_voters`](Self::set_voters) names it, unless it is a
-    /// [learner](Settings::learner). With `may_found(false)`, `voters` may be empty.
+    /// `voters` has the ids of the group's present voters. `state` is the state before the first
+    /// command, also at a restart: the replica rebuilds its state from `log` before this call
+    /// returns. The call does not wait for other nodes. The replica runs until you call
+    /// [`stop`](Self::stop), until it [fails](Self::stopped), or until the node ends.
     ///
-    /// A voter with an empty log may have lost its disk. It takes part in an existing group only
-    /// after half of the voters, not counting itself, have answered it, and then catches up.
+    /// What the replica does next depends on its log:
     ///
-    /// A cluster has one group for each name and [shard](Settings::shard). If an empty replica
-    /// names itself and may found, but finds a group without any of `voters`, its handle refuses
-    /// reads and writes. That lasts, also across restarts, until the replica or its handle has seen
-    /// one of `voters` vote there.
+    /// - If the log has entries, the replica rejoins its group. The log records the voters, so
+    ///   passing other `voters` does not change them. Use [`set_voters`](Self::set_voters) for
+    ///   that.
+    /// - If the log is empty and no group exists, the `voters` *found* the group, which means that
+    ///   they create it. All of them must have started with empty logs, and must be [allowed to
+    ///   found](Settings::may_found). Beyond loopback, an operator allows that by running
+    ///   `chinwag init` once.
+    /// - If the log is empty and the group exists, the replica joins it. The replica may be a voter
+    ///   that has lost its disk, and so has forgotten its votes. So it first waits for answers from
+    ///   other voters, as many as half of all voters, rounded up: two in a group of three.
+    ///
+    /// On a node that is not a voter, the handle can write and read. But that node holds no copy of
+    /// the state until `set_voters` names it, unless it is a [learner](Settings::learner). With
+    /// `may_found(false)`, `voters` may be empty.
+    ///
+    /// # One group for each name
+    ///
+    /// A cluster has only one group for each name and [shard](Settings::shard). Suppose that nodes
+    /// 1, 2 and 3 run a group, and that you start nodes 4, 5 and 6 with empty logs and the voters
+    /// `[4, 5, 6]`. You may have meant to create a second group, whose writes must not reach the
+    /// first. So the new handles refuse reads and writes, also after a restart, until they have
+    /// seen 4, 5 or 6 become a voter of the existing group. A replica that is not among its own
+    /// `voters`, or has `may_found(false)`, only means to join, so its handle does not refuse.
     ///
     /// # Errors
-    /// See [`ReplicaError`]. Nothing is left running, also if you drop the future.
+    /// See [`ReplicaError`]. After an error, or if you drop the future, no replica is left running.
     pub async fn start(
         node: &Node,
         voters: impl IntoIterator<Item: Into<NodeId>>,
@@ -121,7 +144,7 @@ impl<S: StateMachine> Replicated<S> {
         Self::start_with(node, voters, log, state, Settings::default()).await
     }
 
-    /// [`Replicated::start`] with other settings.
+    /// Does the same as [`Replicated::start`], with `settings` instead of the default settings.
     ///
     /// # Errors
     /// As [`Replicated::start`].
@@ -139,13 +162,17 @@ impl<S: StateMachine> Replicated<S> {
         Ok(Self::new(router, Some(signals)))
     }
 
-    /// Returns a handle for a node that runs no replica. It asks `voters` first, and then other
-    /// members.
+    /// Returns a handle for a node that runs no replica. To find the leader, the handle asks
+    /// `voters` first, and then other members of the cluster.
     pub fn client(node: &Node, voters: impl IntoIterator<Item: Into<NodeId>>) -> Self {
         Self::without_replica(Origin::Node(node.downgrade()), ids(voters))
     }
 
-    /// [`Replicated::client`] for a guest, which the handle keeps alive.
+    /// Does the same as [`Replicated::client`] for a guest, a program that calls the cluster
+    /// without being a member. The handle keeps the guest alive.
+    ///
+    /// The guest needs the same credentials as a member, because a group refuses the holder of a
+    /// guest's certificate.
     pub fn guest(guest: &Guest, voters: impl IntoIterator<Item: Into<NodeId>>) -> Self {
         Self::without_replica(Origin::Guest(guest.clone()), ids(voters))
     }
@@ -160,14 +187,19 @@ impl<S: StateMachine> Replicated<S> {
         Self { router, shards, signals, timeout: TIMEOUT_DEFAULT, machine: PhantomData }
     }
 
-    /// Returns a handle for this [shard](Settings::shard), with the same timeout. It is a client's,
-    /// unless this handle is of that shard already. It is cheap enough to call for each request.
-    /// `stop`, `stopped`, `backup`, `read_stale`, `catch_up` and `watch` need the handle that
-    /// `start_with` returned.
+    /// Returns a handle for the [shard](Settings::shard) with this number, with the same timeout.
+    /// It is cheap enough to call for each request.
     ///
-    /// A handle, with all that are made from it, sends at most 128 reads and 128 writes to a shard
-    /// at once. Further ones wait, so that a slow shard leaves room on the connections for others.
-    /// Six times that many, from one node to one leader, make its other calls there wait too.
+    /// If this handle belongs to that shard already, the result is a clone. Otherwise the result is
+    /// a [client](Self::client), even if this node runs a replica of the shard. So for `stop`,
+    /// `stopped`, `backup`, `read_stale`, `catch_up` and `watch`, keep the handle that `start_with`
+    /// returned.
+    ///
+    /// All shards share the connections between nodes, so one slow shard must not fill them. A
+    /// handle and the handles made from it therefore send at most 128 reads and 128 writes to one
+    /// shard at once, and further requests wait. Several slow shards can still fill a connection.
+    /// If six of them have their leaders on one node, and each has 128 writes open from this node,
+    /// then this node's other calls to that node wait too.
     #[must_use]
     pub fn shard(&self, shard: u64) -> Self {
         if self.router.peers.shard == Some(shard) {
@@ -182,39 +214,47 @@ impl<S: StateMachine> Replicated<S> {
         Self { timeout, ..self.clone() }
     }
 
-    /// Applies `command` at most once, and returns its output when a majority has saved it. The
-    /// command and the output must each fit the node's message limit.
+    /// Sends `command` to the leader, and returns its output once a majority has saved the command
+    /// and the leader has applied it. One call applies the command at most once. The command and
+    /// the output must each fit in one message (`message_len_max`).
     ///
     /// # Errors
-    /// If [`Status::may_have_run`] is false, the command is never applied, and you can write it
-    /// again. Otherwise it may have been applied, or may be later. The same holds if you drop the
-    /// future. A write for which a busy leader has found no time fails as `Overloaded`.
+    /// If [`Status::may_have_run`] is false, the command was not applied and never will be, so you
+    /// can write it again. If it is true, or if you drop the future, the command may have been
+    /// applied, or may be applied later.
     ///
-    /// The loss of a leader fails the writes that are under way. [`Sessions`] repeats them safely.
-    /// On a node that leaves, requests fail once most voters, itself included, have announced
-    /// their leaves.
+    /// - If the leader is lost, the writes that are under way fail. [`Sessions`] repeats them
+    ///   safely.
+    /// - If the leader is too busy to begin the write in time, the write fails as `Overloaded`.
+    /// - If this node is leaving, the write fails once most voters have announced their own leaves,
+    ///   because no majority remains. This node counts among them if it is a voter.
     pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
         self.router.ask::<Write<S>, _, _>(&Cbor::new(command), self.timeout).await
     }
 
-    /// Answers `query` from a state that has every write which ended before this call. It writes
-    /// nothing to a disk.
+    /// Answers `query` from the leader's state, which has every write that finished before this
+    /// call. The leader first confirms with a majority that it still leads. A read writes nothing
+    /// to a disk.
     ///
     /// # Errors
-    /// No leader with a majority has answered in time, or the query has failed there.
+    /// Fails if no leader with a majority answers within the [timeout](Self::timeout), or if
+    /// [`StateMachine::query`] panics. It is always safe to repeat a read.
     pub async fn read(&self, query: S::Query) -> Result<S::Answer, Status> {
         self.router.ask::<Read<S>, _, _>(&Cbor::new(query), self.timeout).await
     }
 
-    /// Makes exactly these nodes the voters, at most 64, while writes go on.
+    /// Makes exactly these nodes the voters of the group, while writes continue. A group has from 1
+    /// to 64 voters.
     ///
-    /// Start the replicas of new voters first. They copy the state before they count, so allow a
-    /// [timeout](Self::timeout) for that, or repeat the call. The copy goes on between calls, and
-    /// then stays current for a minute.
+    /// Start the replicas of the new voters first. Each of them must copy the state before the
+    /// change is made, so allow a [timeout](Self::timeout) for that, or repeat the call. The
+    /// copying goes on after a call has timed out. The leader keeps a finished copy up to date for
+    /// a minute, so that a repeated call can use it.
     ///
     /// # Errors
-    /// The voters are unchanged unless [`Status::may_have_run`]. Then the change can be half done,
-    /// and the group needs a majority of both sets: call this again.
+    /// If [`Status::may_have_run`] is false, the voters are unchanged. If it is true, the change
+    /// may be half done, and the group then needs a majority of the old voters and a majority of
+    /// the new ones. Repeat the call to finish the change.
     pub async fn set_voters(
         &self,
         voters: impl IntoIterator<Item: Into<NodeId>>,
@@ -222,20 +262,25 @@ impl<S: StateMachine> Replicated<S> {
         self.router.set_voters(ids(voters), self.timeout).await
     }
 
-    /// Asks the leader for the state of the group.
+    /// Asks the leader for a [`Report`], which names the voters and shows how far each replica is
+    /// behind.
     ///
     /// # Errors
-    /// No leader with a majority has answered in time.
+    /// Fails if no leader with a majority answers within the [timeout](Self::timeout).
     pub async fn report(&self) -> Result<Report, Status> {
         self.router.report(self.timeout).await
     }
 
-    /// Hands the leadership over if this node has it, stops its replica, and closes its log. Like
-    /// a leave, it first saves the state as a witness for the next start. The node stays a voter,
-    /// and the handle goes on as a [client](Self::client).
+    /// Stops this node's replica and closes its log, while the node keeps running.
     ///
-    /// A shard then no longer counts for the node's readiness and health, even if it had failed.
-    /// The group without a number keeps the node unready until it is started again.
+    /// If the replica leads, it first hands the leadership to another voter. It also saves its
+    /// state as a [witness](StateMachine#changing-the-program) for the next start, as it does when
+    /// the node leaves. The node stays a voter, and the handle goes on working as a
+    /// [client](Self::client).
+    ///
+    /// A stopped [shard](Settings::shard) no longer counts for the node's readiness and health,
+    /// even if it had failed. A stopped group that is not a shard keeps the node unready until you
+    /// start its replica again.
     pub async fn stop(&self) {
         if let Some(signals) = &self.signals {
             let _may_be_stopping = signals.stop.set(());
@@ -246,9 +291,12 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
-    /// Waits until this node's replica has ended, and returns why. A replica ends by itself when
-    /// its disk fails or is full, and logs that. The others go on, so await this to notice, unless
-    /// you use [`Node::run`]. For a handle without a replica it never returns.
+    /// Waits until this node's replica has ended, and returns the reason. On a handle without a
+    /// replica, it never returns.
+    ///
+    /// A replica ends by itself if its disk fails or is full, for example. It logs the reason, and
+    /// the other replicas go on without it. [`Node::run`] returns such a failure. If you do not use
+    /// `Node::run`, await this method to notice it.
     pub async fn stopped(&self) -> ReplicaError {
         match &self.signals {
             Some(signals) => signals.ended.wait().await.clone(),

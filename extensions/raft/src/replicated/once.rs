@@ -32,12 +32,17 @@ use crate::StateMachine;
 /// The default of [`Once::outputs_len_max`]. It is the default limit of a message.
 const OUTPUTS_LEN_DEFAULT: usize = 16 << 20;
 
-/// The state machine `S`, with a table of sessions by which it recognises a repeated write:
-/// feature `redb`. Start the replicas with it, and write through [`Sessions`].
+/// A wrapper for the state machine `S` that applies a repeated write only once: feature `redb`.
 ///
-/// A group has this wrapper for its whole life, or never. [`start`](crate::Replicated::start) and
-/// [`recover`](crate::Replicated::recover) refuse a file of the other kind. They see only the
-/// outermost type, so put wrappers of your own inside this one.
+/// Start every replica with `Once::new(state)`, and write through [`Sessions`], which gives each
+/// write a number. `Once` records the numbers that it has applied, and saves their outputs. If a
+/// number arrives again, `Once` returns the saved output, and does not pass the command to `S`.
+///
+/// You cannot add this wrapper to an existing group, or remove it, because it changes the format of
+/// the commands and snapshots. [`start`](crate::Replicated::start) and
+/// [`recover`](crate::Replicated::recover) refuse a file that was written with `Once` if the state
+/// lacks it, and the reverse. They check only the outermost type, so put any wrappers of your own
+/// inside `Once`.
 pub struct Once<S> {
     state: S,
     table: Table,
@@ -45,16 +50,18 @@ pub struct Once<S> {
 }
 
 impl<S> Once<S> {
-    /// Wraps the state before the first command.
+    /// Wraps `state`, which is the state before the first command.
     pub fn new(state: S) -> Self {
         Self { state, table: Table::default(), outputs: Outputs::new(OUTPUTS_LEN_DEFAULT) }
     }
 
-    /// Sets the bytes of encoded outputs that this replica saves to answer repeated writes. The
-    /// default is 16 MiB. Replicas may differ in it. In a snapshot, outputs take up to twice that.
+    /// Sets how many bytes of encoded outputs this replica saves to answer repeated writes. The
+    /// default is 16 MiB, and replicas may use different limits. In a snapshot, the saved outputs
+    /// take up to twice the limit.
     ///
-    /// Beyond it, the oldest outputs are dropped. A repeated write without a saved output is not
-    /// applied again, and fails as "may have run".
+    /// When the limit is reached, the oldest outputs are dropped. If a write is repeated after its
+    /// output was dropped, it is still not applied again. But the writer gets an error for which
+    /// `may_have_run()` is true, instead of the output.
     #[must_use]
     pub fn outputs_len_max(self, len_max: usize) -> Self {
         Self { outputs: Outputs::new(len_max), ..self }

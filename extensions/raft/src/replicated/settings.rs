@@ -28,86 +28,100 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Sets the election timeout, from 10 ms to an hour. Use the same on all replicas.
+    /// Sets the election timeout, which decides how long the voters wait for a silent leader before
+    /// they elect another. It must be between 10 ms and an hour. Use the same value on all
+    /// replicas.
     ///
-    /// A leader that falls silent is replaced after three to four times this. A round trip and a
-    /// sync of the disk must together take under 30 % of it.
+    /// Without this setting, a silent leader is replaced after 1.3 s. One round trip between voters
+    /// plus one disk sync must then take under 300 ms. If the two take over 650 ms, no leader is
+    /// elected.
     ///
-    /// Without this setting, they must take under 300 ms, and a silent leader is replaced after
-    /// 1.3 s. An explicit 1 s makes that 3 to 4 s, for processes that can pause for over a second.
+    /// Set a timeout if your links or disks are slower than that, or if your processes can pause
+    /// for over a second. A round trip plus a sync must take under 30 % of the timeout, and a
+    /// replica logs a warning if its syncs alone take longer. A silent leader is replaced after
+    /// three to four times the timeout. So a timeout of 1 s is not the same as the default: it
+    /// replaces a leader after 3 to 4 s.
     ///
-    /// Without this setting, no leader is elected if a round trip and a sync take over 650 ms. A
-    /// replica warns if its syncs alone take over 30 % of the election timeout.
-    ///
-    /// A voter that has work and makes no progress for five times this, and for at least 5 s, is
-    /// reported as missing.
+    /// The timeout also decides when a stalled voter is reported as missing. That happens once the
+    /// voter has had work without making progress for five times the timeout, and for at least 5 s.
     #[must_use]
     pub fn election_timeout(self, election_timeout: Duration) -> Self {
         Self { election_timeout: Some(election_timeout), ..self }
     }
 
-    /// Sets a fixed number of entries between two snapshots, at least 1. Use the same on all
-    /// replicas, because only snapshots at the same index are [compared](crate::Report::differing).
+    /// Sets a fixed number of log entries between two snapshots, at least 1. Each write is one
+    /// entry. Use the same number on all replicas, because they can
+    /// [compare](crate::Report::differing) only snapshots that end at the same entry.
     ///
-    /// Each snapshot copies and writes the whole state, so by default the interval follows the
-    /// bytes. A small state is saved every 5,000 entries, or sooner if they have over 4 MiB. A
-    /// large one waits until the entries have half its size: 80,000 entries of 200 bytes for a
-    /// state of 30 MB. Set the interval if commands are small but slow to apply, because a start
-    /// applies all commands since the last snapshot.
+    /// Each snapshot copies and writes the whole state, so by default a larger state is saved less
+    /// often. A small state is saved every 5,000 entries, or sooner if the entries have over 4 MiB.
+    /// A large state is saved once the new entries have half its size. For example, a state of 30
+    /// MB is saved after 80,000 entries of 200 bytes.
     ///
-    /// A snapshot should be saved well within this interval. Otherwise a replica holds two copies
-    /// of the state at once and skips snapshots, so that replicas may have none to compare.
+    /// Set a number if your commands are small but slow to apply, because a restart applies all
+    /// commands since the last snapshot. Choose it so that saving a snapshot takes much less time
+    /// than writing that many entries. Otherwise a replica holds two copies of the state at once,
+    /// and skips snapshots, so the replicas may have none to compare.
     ///
-    /// By default, the file holds two snapshots, and entries of two to four times one snapshot's
-    /// size, or some megabytes. A leader keeps entries for a slow follower for one more interval,
-    /// and then sends it a snapshot.
+    /// By default, the file holds two snapshots. It also holds entries that take two to four times
+    /// the size of one snapshot, or a few megabytes if the state is small. If a follower is slow,
+    /// the leader keeps the entries that it lacks until one more snapshot is due. After that, the
+    /// leader sends the follower a snapshot instead.
     #[must_use]
     pub fn snapshot_every(self, snapshot_every: u64) -> Self {
         Self { snapshot_every: Some(snapshot_every), ..self }
     }
 
-    /// Sets whether a replica with an empty log may found the group. A group is founded only when
-    /// all the named voters have empty logs, and all of them may.
+    /// Sets whether a replica with an empty log may *found* the group, which means to create it. A
+    /// group is founded only when all the voters that you pass to `start` have empty logs, and all
+    /// of them may found it.
     ///
-    /// By default a replica waits until an operator runs `chinwag init`, because an empty log is no
-    /// proof of a new group. These replicas need no command:
+    /// An empty log does not prove that the group is new, because a volume may just not be mounted.
+    /// So by default, a replica may found a group only after an operator has run `chinwag init`.
+    /// These replicas do not wait for that command:
     ///
-    /// - Those on loopback.
+    /// - A replica whose node listens on loopback.
     /// - The only voter of a group, on a node without seeds.
-    /// - In the simulator, those that found the group for the first time.
+    /// - A replica in the simulator, when the group is founded for the first time.
     ///
-    /// With `false`, the replica only joins an existing group, whatever an operator does.
+    /// With `false`, the replica only joins an existing group, even after `chinwag init`.
     ///
-    /// `true` stands for the command, as in a program without the extension `Admin`, or for a group
-    /// that is created at run time. Give it only while the group is new. Otherwise voters that have
-    /// all lost their logs, or a new list of voters that reaches no replica of the group, found a
-    /// second group of the same name. When the two meet, replicas end with
+    /// With `true`, the replica does not wait for `chinwag init`. Use that in a program without the
+    /// extension `Admin`, which the command needs, or for a group that you create at run time.
+    ///
+    /// Pass `true` only while the group is new. Otherwise your voters can found a second group of
+    /// the same name, if they have all lost their logs, or if they are all new and reach no replica
+    /// of the first group. When the two groups meet, replicas end with
     /// [`ReplicaError::OtherGroup`].
     #[must_use]
     pub fn may_found(self, may_found: bool) -> Self {
         Self { may_found: Some(may_found), ..self }
     }
 
-    /// Makes this a replica of the group with this number. Each shard of a state machine has its
-    /// own voters, log and leader, apart from the other shards and from the group without a number.
-    /// A log keeps the number with which it was first used. Clients name it with
+    /// Makes this a replica of the *shard* with this number. Shards are separate groups that run
+    /// the same type of state machine, and each has its own voters, log and leader. A group that is
+    /// started without this setting is separate from all shards. Clients choose a shard with
     /// [`Replicated::shard`](crate::Replicated::shard).
     ///
-    /// Until a node ends, all its shards of one name must have the same type of state machine.
+    /// A log keeps the number with which it was first used, so no other shard can start on it. All
+    /// shards of one name on a node must have the same Rust type, for as long as that node runs.
     ///
-    /// Consecutive shards prefer different voters as their leaders. Another leader hands over when
-    /// the preferred voter has been ready for 10 s, or at once in a shard's first minute. The wait
-    /// doubles, up to 640 s, each time that voter loses the leadership again within five minutes.
+    /// To spread the leaders over the nodes, each shard has a *preferred* voter, and consecutive
+    /// shards prefer different voters. If another voter leads, it hands the leadership over once
+    /// the preferred voter has been ready for 10 s. In a shard's first minute, it does so at once.
+    /// If the preferred voter loses the leadership again within five minutes, the wait doubles, up
+    /// to 640 s.
     #[must_use]
     pub fn shard(self, shard: u64) -> Self {
         Self { shard: Some(shard), ..self }
     }
 
-    /// Sets whether the replica keeps a copy of the state while it is no voter, for
-    /// [`read_stale`](crate::Replicated::read_stale). Default `false`.
+    /// Sets whether the replica is a *learner*, which keeps a copy of the state although it is not
+    /// a voter. Use a learner for [`read_stale`](crate::Replicated::read_stale) and
+    /// [`watch`](crate::Replicated::watch) on a node that should not vote. The default is `false`.
     ///
-    /// A learner counts in no majority, so writes never wait for it. It asks the leader for the log
-    /// by itself, and is dropped when it stops or dies.
+    /// A learner counts in no majority, so writes never wait for it. You need not add or remove it:
+    /// it asks the leader for the log by itself, and the leader drops it when it stops or dies.
     #[must_use]
     pub fn learner(self, is_learner: bool) -> Self {
         Self { is_learner, ..self }

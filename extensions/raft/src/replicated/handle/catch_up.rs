@@ -27,15 +27,17 @@ const NO_LEADER: &str = "no leader with a majority has answered in time";
 const BEHIND: &str = "this replica has not applied the latest writes in time";
 
 impl<S: StateMachine> Replicated<S> {
-    /// Waits until this handle's replica has applied every write that ended before the call, on any
-    /// handle. [`read_stale`](Self::read_stale) and a [watcher](Self::watch) then see those writes.
+    /// Waits until this handle's replica has applied every write that finished before the call,
+    /// whichever handle made that write. [`read_stale`](Self::read_stale) and a
+    /// [watcher](Self::watch) then see those writes.
     ///
-    /// It needs the leader and a majority of the voters, and writes nothing to a disk. Concurrent
-    /// calls share their messages.
+    /// It needs answers from the leader and a majority of the voters, and writes nothing to a disk.
+    /// Concurrent calls share their messages, so more callers cause no more traffic.
     ///
     /// # Errors
-    /// No leader with a majority has answered within the [timeout](Self::timeout), or the replica
-    /// is still behind then. It also fails where `read_stale` would.
+    /// Fails if no leader with a majority answers within the [timeout](Self::timeout), or if the
+    /// replica is still behind at that time. Like `read_stale`, it also fails if the handle has no
+    /// replica with a copy of the state.
     pub async fn catch_up(&self) -> Result<(), Status> {
         catch_up(&self.router, self.signals.as_deref(), self.timeout).await
     }

@@ -22,17 +22,21 @@ pub(super) const NO_COPY: &str =
     "this replica is busy or has no copy; only voters and learners get one";
 
 impl<S: StateMachine> Replicated<S> {
-    /// Answers `query` from the state of this handle's replica, a voter or a
-    /// [learner](crate::Settings::learner). It calls no other node, and so needs no majority.
+    /// Answers `query` from the state of this handle's replica, which must be a voter or a
+    /// [learner](crate::Settings::learner). It calls no other node, so it works without a majority.
     ///
-    /// The state has only committed writes, but can lack any number of the latest, also this
-    /// handle's own: [`catch_up`](Self::catch_up) waits for them. After a restart it can be older
-    /// than before. The replica's condition in `node.readiness()` tells whether it keeps up. A new
-    /// replica first waits for its copy.
+    /// The answer never reflects a write that the group could still lose. But it can miss any
+    /// number of the latest writes, even those made through this handle. After a restart, the
+    /// answer can also be older than one from before the restart. To see the latest writes, call
+    /// [`catch_up`](Self::catch_up) first. The replica's condition in `node.readiness()` shows
+    /// whether the replica keeps up with the leader.
+    ///
+    /// On a new replica, the call waits until the replica has its first copy of the state.
     ///
     /// # Errors
-    /// The handle has no running replica, the replica gets no copy or has learned that it was
-    /// removed from the group, or the query has failed.
+    /// Fails if the handle has no running replica, if the replica gets no copy within the
+    /// [timeout](Self::timeout), or if the replica has learned that it was removed from the group.
+    /// It also fails if [`StateMachine::query`] panics.
     pub async fn read_stale(&self, query: S::Query) -> Result<S::Answer, Status> {
         Ok(read_stale(&self.router, AnyValue::new(query), self.timeout).await?.downcast())
     }

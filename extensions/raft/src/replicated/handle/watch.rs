@@ -22,8 +22,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const STALE: &str = "this replica hears no leader or is far behind, so its state may be outdated";
 
 impl<S: StateMachine> Replicated<S> {
-    /// Returns a watcher of this handle's replica, a voter or a
-    /// [learner](crate::Settings::learner).
+    /// Returns a [`Watcher`], which answers a query each time that the state of this handle's
+    /// replica has changed. The replica must be a voter or a [learner](crate::Settings::learner).
     pub fn watch(&self) -> Watcher<S> {
         let quiet_until = self.router.peers.runtime.now().mono + CHECK_EVERY;
         Watcher { handle: self.clone(), seen: None, quiet_until }

@@ -32,18 +32,22 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl<S: StateMachine> Replicated<S> {
     /// Writes the state of this node's replica to the new file `path`, and returns the index of the
-    /// last entry in it. Only [`recover`](Self::recover) accepts the file. On Unix it has the mode
-    /// of the log, less the umask.
+    /// last log entry that the backup includes. The replica must be a voter.
     ///
-    /// The backup has every write that ended before this call. So the replica must reach a leader
-    /// and its majority.
+    /// The backup has every write that finished before this call. To be sure of that, the replica
+    /// must reach a leader and a majority of the voters.
     ///
-    /// A backup copies the state in memory. So the backups of one node take turns, also those of
-    /// different groups.
+    /// A replica cannot start on a backup. Use [`recover`](Self::recover) to make a new group from
+    /// it. On Unix, the file gets the permissions of the log's file, less the umask.
+    ///
+    /// A backup holds a copy of the state in memory. To limit that memory, a node makes only one
+    /// backup at a time, even if it runs several groups.
     ///
     /// # Errors
-    /// See [`BackupError`]. It looks for a leader for two election timeouts, or up to eight if
-    /// members are silent. It waits two more for a replica that is behind.
+    /// See [`BackupError`]. The call does not use the handle's timeout. It looks for a leader for
+    /// two [election timeouts](crate::Settings::election_timeout), or for up to eight if some
+    /// members do not answer. If this replica is behind, the call waits two more election timeouts
+    /// for it to catch up.
     pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<u64, BackupError> {
         Ok(backup(&self.router, Some(path.into())).await?.index)
     }

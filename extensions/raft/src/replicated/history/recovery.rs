@@ -138,25 +138,34 @@ impl From<io::Error> for BackupError {
 }
 
 impl<S: StateMachine> Replicated<S> {
-    /// Makes a new group from one file, after most replicas have lost theirs. `from` is a
-    /// [backup](Self::backup) or the log of a stopped replica, and is not changed. `state` is the
-    /// state before the first command. It needs no node.
+    /// Makes a new group from one file, as after most replicas have lost their files. It needs no
+    /// running node.
     ///
-    /// It begins with the latest state in `from`: its snapshot, or the witness that its last leave
-    /// has saved. So a changed program can take over a file that it
-    /// [cannot start on](crate::ReplicaError::OtherProgram).
+    /// `from` is a [backup](Self::backup) or the log of a stopped replica, and is not changed.
+    /// `state` is the state before the first command. The call writes the new file `to`, which is
+    /// the log of a group whose only voter is `node`. On Unix, `to` is as private as `from`.
     ///
-    /// It applies every later entry, committed or not, and returns where they end. It writes
-    /// the result to the new file `to`, as the log of a group whose only voter is `node`. Writes
-    /// that `from` lacks are lost. The group gets a new id, so it never mixes with the old one.
+    /// The new group has every write that is in `from`, even those that no majority had saved.
+    /// Writes that `from` lacks are lost. The returned [`Recovered`] shows how recent `from` is, so
+    /// that you can choose among several sources.
     ///
-    /// Each call makes another group, so start only one of the results. Groups that see each other
-    /// log an error and fail their readiness. On Unix, `to` is as private as `from`.
+    /// To recover a group:
     ///
-    /// Stop all replicas first: an old group that still has a majority would end the new group's
-    /// replicas with [`OtherGroup`](crate::ReplicaError::OtherGroup). Then start `node` on `to`,
-    /// start the others on empty logs with [`may_found(false)`](crate::Settings::may_found), and
-    /// call [`set_voters`](Self::set_voters).
+    /// 1. Stop all old replicas. If the old group still had a majority, it would end the new
+    ///    group's replicas with [`OtherGroup`](crate::ReplicaError::OtherGroup).
+    /// 2. Call `recover`, and start the replica of `node` on the file `to`.
+    /// 3. Start the other replicas on empty logs. [`may_found(false)`](crate::Settings::may_found)
+    ///    makes sure that they only join.
+    /// 4. Call [`set_voters`](Self::set_voters) with all voters.
+    ///
+    /// Each call makes a separate group with a new id, so its log never mixes with that of the old
+    /// group, or of another recovery. So start only one recovered file. If two such groups see each
+    /// other, they log an error and become unready.
+    ///
+    /// The recovery begins with the latest state that is saved in `from`, and applies only the
+    /// later commands. That state is the [witness](StateMachine#changing-the-program) of the last
+    /// leave, if the file has one, and otherwise the snapshot. So a changed program can take over a
+    /// file on which it [cannot start](crate::ReplicaError::OtherProgram).
     ///
     /// # Errors
     /// See [`BackupError`].

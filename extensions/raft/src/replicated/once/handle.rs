@@ -35,9 +35,13 @@ const NO_OUTPUT: &str = "the write was applied, but its output is no longer save
 
 /// A handle whose writes survive the loss of a leader, and are applied only once: feature `redb`.
 ///
-/// It wraps any [`Replicated`] of a group that runs [`Once`], and dereferences to it for all other
-/// methods, such as [`read`](Replicated::read). It opens sessions by itself: in each shard, one for
-/// every 64 concurrent writes. Clones share them, so keep the handle and clone it.
+/// If the leader dies during a plain [`Replicated::write`], the caller cannot know whether the
+/// command was applied. `Sessions` gives each write a number, and repeats the write with that
+/// number until it gets an answer. The group must run [`Once`], which recognises the repeated
+/// number.
+///
+/// `Sessions` wraps any [`Replicated`] of such a group, and dereferences to it for all other
+/// methods, such as [`read`](Replicated::read).
 ///
 /// ```
 /// use chinwag::{Node, Status};
@@ -49,30 +53,38 @@ const NO_OUTPUT: &str = "the write was applied, but its output is no longer save
 /// }
 /// ```
 ///
+/// A *session* is the group's record of the latest numbers that one handle has used. The handle
+/// opens sessions by itself: in each shard, one for every 64 concurrent writes. Opening one costs
+/// an extra write, and clones share their sessions, so make one handle and clone it.
+///
 /// # Writes that still fail
 ///
-/// A write can still fail as "may have run". It is then applied at most once, perhaps later.
+/// In these cases, a write still fails with [`Status::may_have_run`] true. Its command is then
+/// applied at most once, perhaps later.
 ///
 /// - No leader has answered within the timeout. Raise [`Sessions::timeout`].
-/// - The write was repeated, and the group has forgotten its session. By default, the group keeps
-///   the 4,096 most recently written sessions. Share one handle, or raise
-///   [`Sessions::sessions_max`] on all handles.
-/// - The write was repeated, and its output was dropped. By default, a replica saves the latest
-///   16 MiB of outputs. Raise [`Once::outputs_len_max`].
+/// - The write had to be repeated, but the group had forgotten its session by then. Share one
+///   handle, or raise [`Sessions::sessions_max`] on all handles.
+/// - The write had to be repeated, but its saved output had been dropped by then. Raise
+///   [`Once::outputs_len_max`].
 ///
-/// If you call `write` again, also after your process has restarted, the group treats that call as
-/// a new write.
+/// Do not repeat such a write yourself. Each call of `write` gets a new number, also after your
+/// process has restarted, so the group could apply the command twice.
 ///
-/// Sessions never expire by time. If the group has forgotten the session of an idle handle, the
-/// next write opens a new one. If more sessions are busy than the group keeps, they keep displacing
-/// each other, so writes are slow and can time out.
+/// # Forgotten sessions
+///
+/// Sessions never expire by time. The group forgets a session only to make room for a new one, and
+/// chooses the session that has gone longest without a write. That does no harm to an idle handle,
+/// whose next write opens a new session. But if more sessions are busy than the group keeps, they
+/// keep displacing each other, so writes are slow and can time out.
 pub struct Sessions<S: StateMachine> {
     group: Replicated<Once<S>>,
     sessions_max: NonZeroU32,
 }
 
 impl<S: StateMachine> Sessions<S> {
-    /// Wraps the handle of a replica, a client or a guest, and keeps its shard and its timeout.
+    /// Wraps the handle of a replica, a client or a guest. The result has the same shard and
+    /// timeout.
     pub fn new(group: Replicated<Once<S>>) -> Self {
         Self { group, sessions_max: SESSIONS_DEFAULT }
     }
@@ -83,8 +95,8 @@ impl<S: StateMachine> Sessions<S> {
         Self { group: self.group.shard(shard), ..*self }
     }
 
-    /// Returns a handle whose operations give up after `timeout`, which covers all attempts of a
-    /// write. The default is 10 s.
+    /// Returns a handle whose operations give up after `timeout`. For a write, that time covers all
+    /// attempts together. The default is 10 s.
     #[must_use]
     pub fn timeout(&self, timeout: Duration) -> Self {
         Self { group: self.group.timeout(timeout), ..*self }
@@ -92,21 +104,24 @@ impl<S: StateMachine> Sessions<S> {
 
     /// Returns a handle that lets the group keep this many sessions. The default is 4,096.
     ///
-    /// Use the same on all handles. Whenever a handle opens a session, the group forgets the least
-    /// recently written ones beyond that handle's limit. The limit travels in the log, so that all
-    /// replicas forget the same sessions.
+    /// The limit is set on the handle, and sent through the log, so that all replicas forget the
+    /// same sessions. Whenever a handle opens a session, the group forgets the least recently used
+    /// sessions until it is within that handle's limit. So use the same limit on all handles,
+    /// because one handle with a lower limit makes the group forget the others' sessions.
     #[must_use]
     pub fn sessions_max(&self, sessions_max: NonZeroU32) -> Self {
         Self { group: self.group.clone(), sessions_max }
     }
 
-    /// Applies `command` once, and returns its output. While the result is unknown, as after the
-    /// loss of a leader, it repeats the write until the [timeout](Self::timeout).
+    /// Applies `command` once, and returns its output. If an attempt ends with an unknown result,
+    /// as after the loss of a leader, this method repeats the write until the
+    /// [timeout](Self::timeout).
     ///
     /// # Errors
-    /// As [`Replicated::write`], and also if the group has forgotten the session or the output of a
-    /// repeated write. If [`Status::may_have_run`] is true, or if you drop the future, the command
-    /// is applied at most once, perhaps later. Another call is another write.
+    /// Fails as [`Replicated::write`] does, and also if the group has forgotten the session or the
+    /// output of a repeated write. If [`Status::may_have_run`] is true, or if you drop the future,
+    /// the command is applied at most once, perhaps later. Another call counts as a new write, so
+    /// it could apply the command a second time.
     pub async fn write(&self, command: S::Command) -> Result<S::Output, Status> {
         let mut forgotten = Forgotten::default();
         let mut result = self.write_in_any_session(command, &mut forgotten).await;
