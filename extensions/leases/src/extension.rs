@@ -22,25 +22,37 @@ use crate::shared::{Shared, ended, lock, settings_hash};
 use crate::slots::Slots;
 use crate::{leave, task};
 
-/// The settings of leases, for [`Node::add_extension`]. They should be the same on every node.
+/// The settings of leases: the voters and the term. Get them from [`Leases::voters`], and pass them
+/// to [`Node::add_extension`]. Give every node the same settings.
 ///
-/// A rolling restart can change the voters, if the new list keeps one of them: see
-/// `docs/leases.md`. It cannot change the term, because a voter refuses nodes with another one.
-/// For that, first stop all voters for 1.2 old terms.
+/// # Changing the settings
 ///
-/// A wrong list of voters affects only the node that has it, unless a majority of that list is
-/// running. The other nodes then need that majority too. Restart the node with the right list, or
-/// stop it and then evict it. If you evict it while it runs behind a partition, a slot can get two
-/// holders. Also evict other stopped voters on the wrong list, until at most half of that list
-/// remains.
+/// A rolling restart can change the voters, if the new list keeps at least one old voter.
+/// `docs/leases.md` has the steps. The metric `chinwag_leases_voter_lists` is above 1 while the
+/// nodes have different lists. A voter is missing while `chinwag_leases_voters_ready` is below
+/// `chinwag_leases_voters`.
 ///
-/// If all wall clocks were set back behind the fencing tokens, wait until they reach their earlier
-/// time. To avoid that wait, you can stop all nodes and then start them again. But new tokens are
-/// then lower than old ones, so a database that checks tokens refuses the new ones.
+/// A rolling restart cannot change the term, because a voter refuses nodes that have another term.
+/// To change it, stop all voters, and wait for 1.2 old terms so that all leases expire. Then start
+/// the nodes with the new term.
 ///
-/// A voter is missing while the metric `chinwag_leases_voters_ready` is below
-/// `chinwag_leases_voters`. The nodes have different lists while `chinwag_leases_voter_lists` is
-/// above 1.
+/// # A wrong list of voters
+///
+/// Suppose that a voter starts with a wrong list. If no majority of that list is running, only this
+/// voter is affected. Otherwise the other nodes take the mistake for a change of the voters, and
+/// from then on each lease needs a majority of the wrong list too.
+///
+/// To repair this, restart the voter with the right list. If you cannot, stop the voter and then
+/// evict it. Also evict other stopped voters on the wrong list, until at most half of that list
+/// remains. Never evict a voter that may still run behind a partition, because a slot can then get
+/// two holders.
+///
+/// # Clocks that were set back
+///
+/// [Tokens](crate::Lease::token) come from the wall clock, and must rise. So if all wall clocks are
+/// set back behind the latest tokens, new leases must wait until the clocks reach their earlier
+/// time. To avoid that wait, you can stop all nodes and then start them again. But the new tokens
+/// are then lower than the old ones, so a database that checks tokens refuses the new holders.
 #[derive(Clone, Debug)]
 #[must_use = "pass it to `Node::add_extension`"]
 pub struct LeasesExtension {
@@ -49,19 +61,24 @@ pub struct LeasesExtension {
 }
 
 impl LeasesExtension {
-    /// Sets how long a lease lasts without a renewal; the default is [`TERM_DEFAULT`]. A holder
-    /// keeps its leases through a pause or an outage of a little over half a term. A dead holder's
-    /// slots stay vacant for 1.2 terms, and a new voter grants no vacant slot for as long.
+    /// Sets the term, which is how long a lease lasts without a renewal. The default is
+    /// [`TERM_DEFAULT`].
     ///
-    /// With a term of 500 ms, a killed holder is replaced in 0.6 s, and a lost host in 1 to 2 s. In
-    /// return, renewals are eight times as frequent as by default, round trips must stay under
-    /// 60 ms, and a pause of half a second ends a lease.
+    /// A holder keeps its leases through a pause or an outage of a little over half a term. A dead
+    /// holder's slots have no holder for 1.2 terms. A voter that has just started also waits 1.2
+    /// terms before it grants a slot that has no holder.
+    ///
+    /// For example, with a term of 500 ms, a killed holder is replaced in 0.6 s, and a lost host in
+    /// 1 to 2 s. In return, renewals are eight times as frequent as by default, round trips must
+    /// stay under 60 ms, and a pause of half a second ends a lease.
     pub fn term(self, term: Duration) -> Self {
         Self { term, ..self }
     }
 
-    /// Returns the slots of `name` for a `guest`, to call their holders. Give it the voters, the
-    /// term and the `count` that the nodes have. It goes on working through a change of the voters.
+    /// Returns a handle through which `guest` can call the holders of the slots of `name`.
+    ///
+    /// Use the same voters, term and `count` as the nodes. The handle goes on working when the
+    /// nodes change their voters.
     ///
     /// # Errors
     /// The settings, the name or the count are outside the [limits](crate::limits).
@@ -114,28 +131,42 @@ impl LeasesExtension {
     }
 }
 
-/// The handle through which a node competes for leases. It is cheap to clone, and does not keep the
-/// node alive. A voter keeps voting after this handle is dropped.
+/// The handle through which a node competes for leases. [`Node::add_extension`] returns it.
+///
+/// A *lease* is one node's exclusive right to a *slot*, which stands for a job or for a share of
+/// the keys. A majority of the [voters](Leases::voters) grants the lease for one
+/// [term](LeasesExtension::term), and the node renews it in the background. Use [`Leases::elect`]
+/// for one leader or a lock, and [`Leases::spread`] to divide many slots among the nodes.
+///
+/// The handle is cheap to clone, and does not keep the node alive. A voter keeps voting after this
+/// handle is dropped.
 #[derive(Clone)]
 pub struct Leases {
     shared: Arc<Shared>,
 }
 
 impl Leases {
-    /// Returns the extension's settings, with `voters` as the nodes that grant leases. A majority
-    /// of them must be running, so choose three or five. For a named node, use
-    /// [`NodeId::from_name`].
+    /// Returns the extension's settings, with `voters` as the nodes that grant leases.
+    ///
+    /// A majority of the voters must be running, so three voters tolerate the loss of one, and five
+    /// the loss of two. Nodes that are not voters can hold leases too. If a voter has a name
+    /// instead of a number, get its id from [`NodeId::from_name`].
     pub fn voters(voters: impl IntoIterator<Item = impl Into<NodeId>>) -> LeasesExtension {
         LeasesExtension { voters: voters.into_iter().map(Into::into).collect(), term: TERM_DEFAULT }
     }
 
-    /// Starts competing for the `count` slots of `name`, and returns their handle. The slots are
-    /// spread over all competing nodes. These nodes must agree on `count`: the voters refuse a
-    /// different count while any slot is held. Slots move when nodes join. For a leader that stays,
-    /// use [`Leases::elect`].
+    /// Starts competing for the `count` slots of `name`, and returns their handle.
     ///
-    /// A second call returns the same slots, and competes again after [`Slots::withdraw`]. To
-    /// change the count, drop the slots and their leases on all nodes first.
+    /// The slots are divided among all nodes that compete for them, so some slots move whenever a
+    /// node joins. For a leader that stays when nodes join, use [`Leases::elect`].
+    ///
+    /// All nodes must pass the same `count`, because the count decides which slot a key belongs to.
+    /// The voters refuse another count while any slot of the name is held. So to change the count,
+    /// use a new name, or first drop the handles and leases of this name on all nodes. Slots that
+    /// have [checkpoints](Slots::keep_with_checkpoints) always need a new name.
+    ///
+    /// A second call returns another handle for the same slots. If the node has
+    /// [withdrawn](Slots::withdraw), that call makes it compete again.
     ///
     /// # Errors
     /// See [`LeasesError`], and the [limits](crate::limits).
@@ -143,15 +174,22 @@ impl Leases {
         self.open(name, count, Some(Placement::ByRank))
     }
 
-    /// Competes for `name` with a single slot, whose holder stays the leader for as long as its
-    /// lease is healthy. No join ends the lease, and [`Slots::holder`] names the leader.
+    /// Starts competing to be the leader for `name`, and returns the handle of the name's only
+    /// slot.
     ///
-    /// The node stops competing one term after [`Slots::next`] last waited. Before the first call,
-    /// that term begins once a leader is known. A lease that is given up goes to another candidate.
+    /// [`Slots::next`] returns the lease when this node has won, and [`Slots::holder`] names the
+    /// leader. The leader keeps its lease when other nodes join. If it gives the lease up, another
+    /// competing node gets the next one.
     ///
-    /// To use the slot as a lock, call this method each time, and afterwards drop both the lease
-    /// and the handle. Each election takes 16 of the 512 bytes of the node's metadata. So a node
-    /// can compete for only about 30 locks at once, and more fail with [`LeasesError::Metadata`].
+    /// A node should not win a lease that its program no longer waits for. So a node that is not
+    /// the leader stops competing once no task has waited in [`Slots::next`] for a whole term, and
+    /// competes again at the next call. If the program has never called `next`, that term begins
+    /// when a leader is known.
+    ///
+    /// To use the slot as a lock, call this method each time that you need the lock. To unlock,
+    /// drop both the lease and the handle. Each election takes 16 of the 512 bytes of the node's
+    /// metadata. So a node can compete for only about 30 locks at once, and more fail with
+    /// [`LeasesError::Metadata`].
     ///
     /// # Errors
     /// As [`Leases::spread`].
@@ -159,7 +197,8 @@ impl Leases {
         self.open(name, 1, Some(Placement::Election))
     }
 
-    /// Returns the slots of `name` without competing, to call their holders, also in a leave.
+    /// Returns a handle for calling the holders of the slots of `name`, without competing for the
+    /// slots. Unlike [`Leases::spread`], this also works while the node is leaving.
     ///
     /// # Errors
     /// As [`Leases::spread`].
@@ -219,14 +258,22 @@ impl Leases {
     }
 
     /// Waits until a majority of the voters is ready to grant new leases. If this node is a voter,
-    /// it must be ready too. In a rolling restart, wait for this before you stop the next voter.
-    /// The condition `leases` of [`Node::readiness`] keeps track of the same facts, except that it
-    /// tolerates a minority of voters that refuse this node.
+    /// it must be ready too.
+    ///
+    /// A voter grants no new lease for 1.2 terms after its start. So in a rolling restart, wait for
+    /// this method before you stop the next voter.
+    ///
+    /// The condition `leases` of [`Node::readiness`] reports the same facts. The one difference is
+    /// that the condition stays met if a minority of the voters refuses this node, whereas this
+    /// method fails.
     ///
     /// # Errors
-    /// `AppError` at once if a voter has another term, or another count for a name that this node
-    /// competes for, or if a competitor gets its leases from other voters. `Unavailable` after
-    /// three terms, with the state of each missing voter.
+    /// `AppError` at once if the settings conflict: a voter has another term, a voter has another
+    /// count for a name that this node competes for, or a competing node gets its leases from other
+    /// voters.
+    ///
+    /// `Unavailable` if the voters are not ready after three terms. The message has the state of
+    /// each missing voter.
     pub async fn ready(&self) -> Result<(), Status> {
         self.ready_boxed().await
     }

@@ -16,17 +16,24 @@ use crate::set::Signal;
 use crate::slots::Slots;
 use crate::warnings::{self, Warning};
 
-/// The exclusive right to act for one slot. It is renewed until it is dropped or handed over.
+/// One node's exclusive right to act for one slot. [`Slots::next`] returns it.
+///
+/// The node renews the lease in the background. Work on the slot until [`Lease::ending`] returns.
+/// Then drop the lease, or [hand it over](Lease::hand_over) together with the slot's state. If
+/// serde can encode that state, [`Slots::keep`] does all of this for you.
 ///
 /// # Faults of the network and of clocks
 ///
-/// A node that reaches some nodes, but no majority of the voters, hands its slots and their state
-/// to those nodes.
+/// Suppose that a node can no longer reach a majority of the voters, but still reaches some other
+/// nodes. Its leases then begin to end, and it can still hand its slots and their states over to
+/// those nodes.
 ///
-/// While the whole network or most voters stall, slots have no holder. Nodes keep their state, but
-/// a node can lose it if it reconnects more than half a term later than the others.
+/// While the whole network stalls, or most voters do, the leases expire and the slots have no
+/// holder. A state that is being handed over stays on its node until the stall ends. But if that
+/// node reconnects more than half a term later than the others, another node can take the slot
+/// without the state.
 ///
-/// New leases can be delayed if the voters' wall clocks differ by over half a term.
+/// New leases can be delayed if the voters' wall clocks differ by more than half a term.
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
     slots: Slots,
@@ -54,40 +61,54 @@ impl Lease {
         self.lease_id.slot
     }
 
-    /// Returns the fencing token, which is higher than that of every earlier lease of the slot. A
-    /// resource is safe from a paused holder if it refuses tokens below the highest one it has
-    /// seen.
+    /// Returns the fencing token, which is higher than the token of every earlier lease of the
+    /// slot.
+    ///
+    /// A paused holder may write to a database after its lease has expired. To make that harmless,
+    /// send the token with each write. Let the database keep the highest token of each slot, and
+    /// refuse lower ones.
     pub fn token(&self) -> u64 {
         self.lease_id.token
     }
 
-    /// Returns the [token](Lease::token) of the lease that has passed the slot on to this one. No
-    /// program has had the slot between the two.
+    /// Returns the [token](Lease::token) of the previous lease, if that lease passed the slot
+    /// directly to this one. No program has held the slot between the two leases, so the previous
+    /// holder's state is still current.
     ///
-    /// Returns `None` if the slot was vacant: this is its first lease, or the last one was lost, or
-    /// was dropped and no other node took it over. Any earlier state must then be loaded anew.
+    /// Returns `None` if the slot had no holder: this is its first lease, or the previous lease was
+    /// lost, or it was dropped and no node took it over. A state that you have from an earlier
+    /// lease may then be out of date, so load the state again.
     pub fn predecessor(&self) -> Option<u64> {
         self.predecessor
     }
 
-    /// Returns whether the lease is held now, according to the local clock. This is never true for
-    /// two leases of one slot at once. Once it is false, it stays false.
+    /// Returns whether the lease is held now, according to this node's clock. This is never true
+    /// for two leases of one slot at once. Once it is false, it stays false.
+    ///
+    /// The process can be paused just after this check, so protect writes to other systems with the
+    /// [token](Lease::token).
     pub fn is_held(&self) -> bool {
         self.slots.set().held(self.lease_id.slot) == Some(self.lease_id)
     }
 
-    /// Waits until the lease should be given up: another node should hold the slot, this node
-    /// leaves or withdraws, or renewals fail and less than a quarter of the term remains.
+    /// Waits until the program should stop working on the slot and give the lease up. Returns the
+    /// node that should hold the slot next, or `None` if no other node should.
     ///
-    /// Returns the next owner, if that is another node. Dropping the lease then offers the slot to
-    /// that node first, so you can send it state of any size beforehand.
+    /// The time that the program then has depends on why the lease is ending:
     ///
-    /// If renewals fail, the lease is held for at most a quarter of the term more, which is 1 s by
-    /// default, and after a pause it may be over already. Otherwise it is renewed for at most 5 s
-    /// more, or for 1.25 terms if that is longer. Within the `drain_timeout` of a leave, it is
-    /// renewed while handlers or work guards run, and until you give it up if this has returned.
+    /// - If another node should hold the slot, or this node has [withdrawn](Slots::withdraw), the
+    ///   lease is renewed for at most 5 s more, or for 1.25 terms if that is longer.
+    /// - If renewals fail, the lease expires within a quarter of the term, which is 1 s by default.
+    ///   After a pause of the process, it may have expired already.
+    /// - If this node is leaving, the lease is renewed for as long as any handler runs or any work
+    ///   guard is held, because they may still use the slot. If this future has returned, the lease
+    ///   is renewed even after that, until you give it up. The node's `drain_timeout` limits both
+    ///   waits.
     ///
-    /// Dropping the future loses nothing.
+    /// If this future has returned a node, dropping the lease offers the slot to that node first.
+    /// So you can send that node a state of any size yourself, before you drop the lease.
+    ///
+    /// You can drop the future and call this method again, without missing the end of the lease.
     pub fn ending(&self) -> impl Future<Output = Option<NodeId>> + Send + use<> {
         let signal = self.signal.clone();
         async move {
@@ -100,14 +121,17 @@ impl Lease {
         }
     }
 
-    /// Takes the state that the slot's previous holder has handed over. Returns `None` if there is
-    /// no state, as after a crash, or if it was already taken.
+    /// Takes the state that the slot's previous holder has [handed over](Lease::hand_over). Returns
+    /// `None` if no state was handed over, as after a crash, or if it was already taken.
     ///
-    /// Any change of a message's fields changes its layout, so a rollout would lose the state. To
-    /// add fields later, use [`Slots::keep`], or hand over a [`Cbor`](chinwag::messages::Cbor).
+    /// `B` must have the same layout as the type that was handed over, and any change of a
+    /// message's fields changes its layout. So a release that only adds a field cannot read the
+    /// states of the release before it. To be able to add fields, use [`Slots::keep`], or hand over
+    /// a [`Cbor`](chinwag::messages::Cbor).
     ///
     /// # Errors
-    /// [`InheritError`] if the state is not a valid `B`.
+    /// [`InheritError`] if the state is not a valid `B`. The lease keeps the state, so you can try
+    /// another type.
     pub fn inherit<B: Described>(&mut self) -> Result<Option<Received<B>>, InheritError> {
         let state = self.handed.decode::<B>();
         match state {
@@ -118,28 +142,37 @@ impl Lease {
         state
     }
 
-    /// Stops holding the slot, and gives it to the next owner with `state`. Returns the node that
-    /// then holds it. No other lease comes between the two.
+    /// Stops holding the slot, and gives it to its next holder together with `state`. Returns the
+    /// node that then holds the slot, and which gets the state from [`Lease::inherit`].
     ///
-    /// If that node fails or is leaving, or the state exceeds one message or travels at under
-    /// 100 kB/s, the following owners are tried, also this node. It works for a lease that has
-    /// lapsed too, as long as no later lease has begun.
+    /// No other lease comes between this lease and the next holder's, so the state is current when
+    /// it arrives. You can even hand over a lease that has expired, as long as no later lease has
+    /// begun.
     ///
-    /// If no node has taken the slot after 5 s, or 1.25 terms if that is longer, this returns
-    /// [`HandOverError::Failed`]. The node then keeps the state, and offers it until the slot has a
-    /// new holder. A leave waits for the hand-over, and lifts that limit. Dropping the future
-    /// releases the slot, and the state may then not arrive.
+    /// The slot is first offered to the node that should hold it. That offer fails if the node is
+    /// down or leaving, if the state exceeds one message, or if it travels at less than 100 kB/s.
+    /// The other competing nodes are then tried in turn, including this node.
     ///
-    /// The slot is vacant while its state travels. That can take up to 10 s for each megabyte that
-    /// this node is handing over at the time.
+    /// If no node has taken the slot after 5 s, or after 1.25 terms if that is longer, this method
+    /// returns [`HandOverError::Failed`]. The node then keeps the state, and goes on offering it in
+    /// the background until the slot has a new holder. While the node is leaving, this time limit
+    /// does not apply, and the leave waits for the hand-over.
+    ///
+    /// The slot has no holder while its state travels. On the slowest permitted link, that takes
+    /// 10 s for each megabyte that this node is handing over at the time. If you drop the future,
+    /// the slot is released, and the state may not arrive.
+    ///
+    /// # A state that is too large
     ///
     /// If the state is too large or the link too slow, do not call this method. Send the state and
-    /// this lease's token yourself to the node that [`Lease::ending`] returns, and then drop the
-    /// lease. The receiver may use the state if that token is its [`Lease::predecessor`]. A state
-    /// that can reach no other node is lost when its node leaves.
+    /// this lease's token yourself, to the node that [`Lease::ending`] has returned, and then drop
+    /// the lease. The receiver may use the state if that token is the [`Lease::predecessor`] of its
+    /// own lease. A state that can reach no other node is lost when its node leaves.
     ///
     /// # Errors
-    /// See [`HandOverError`]. A final failure is also counted, and logged if another node competes.
+    /// See [`HandOverError`]. If the hand-over fails for good, the metric
+    /// `chinwag_leases_hand_overs_failed_total` rises. The failure is also logged, unless its cause
+    /// is that no other node competes.
     pub async fn hand_over<B: Described>(mut self, state: &B) -> Result<NodeId, HandOverError> {
         let fingerprint = body::fingerprint::<B>();
         match body::encode(state) {

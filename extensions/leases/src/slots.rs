@@ -16,9 +16,16 @@ use crate::lease::Lease;
 use crate::route::Router;
 use crate::set::{Set, State};
 
-/// A handle for the slots of one lease name, from [`Leases::spread`](crate::Leases::spread). It is
-/// cheap to clone, and does not keep the node alive. The node stops competing for the slots when
-/// all clones and leases are dropped.
+/// A handle for the slots of one name, from [`Leases::spread`](crate::Leases::spread),
+/// [`Leases::elect`](crate::Leases::elect) or [`Leases::observe`](crate::Leases::observe).
+///
+/// Each key belongs to one slot, and each slot has at most one *holder*: the node that has its
+/// [`Lease`]. To work on this node's slots, take their leases from [`Slots::next`], or let
+/// [`Slots::keep`] manage the leases and a state for each slot. To call the holder of a key, use
+/// [`Slots::client`].
+///
+/// The handle is cheap to clone, and does not keep the node alive. The node stops competing for the
+/// slots when all clones of the handle and all its leases are dropped.
 #[derive(Clone)]
 pub struct Slots {
     user: Arc<User>,
@@ -46,8 +53,9 @@ impl Slots {
         &self.user.0
     }
 
-    /// Adds `conditions` to those without which this node cannot work on the slots, and returns the
-    /// handle. They apply to all of the node's handles of the name.
+    /// Makes this node compete for the slots only while it meets the readiness `conditions`, and
+    /// returns the handle. Use this if the work on a slot needs another part of the node, such as a
+    /// Raft group:
     ///
     /// ```
     /// # fn example(leases: chinwag_leases::Leases) -> Result<(), chinwag_leases::LeasesError> {
@@ -56,16 +64,20 @@ impl Slots {
     /// # }
     /// ```
     ///
-    /// While a method with these [needs](Service::NEEDS) would be refused, the node's leases end,
-    /// and [`Slots::next`] waits. Afterwards the node competes again, unless the program has
+    /// The conditions are added to those of earlier calls, and apply to all of this node's handles
+    /// for the name.
+    ///
+    /// They work like the [needs](Service::NEEDS) of a service, so a brief lapse is tolerated. When
+    /// such a service would refuse calls, this node's leases end, and [`Slots::next`] waits. When
+    /// the service would accept calls again, the node competes again, unless the program has
     /// [withdrawn](Slots::withdraw).
     ///
-    /// If all nodes lack a condition, as when Raft has no majority, no node holds the slots. A
-    /// node with a state to hand over then keeps its slot reserved, and gives the state to the
-    /// first node that competes again, which can be itself.
+    /// If a condition is unmet on all nodes, as when Raft has no majority, no node holds the slots.
+    /// A node that has a state to hand over then keeps that slot reserved. It gives the state to
+    /// the first node that competes again, which can be the same node.
     ///
     /// # Errors
-    /// The node has no condition of such a name, or has ended.
+    /// The node has no condition with one of these names, or the node has ended.
     pub fn needs(
         self,
         conditions: impl IntoIterator<Item = impl Into<String>>,
@@ -89,13 +101,18 @@ impl Slots {
         Ok(())
     }
 
-    /// Waits for this node's next lease. Returns `None` once no lease is queued and the node does
-    /// not compete, because it is leaving, has withdrawn or ended, or only observes. Keep calling
-    /// until then, because a lease may carry handed-over state. Dropping the future loses nothing.
+    /// Waits until this node wins a slot, and returns the slot's lease.
     ///
-    /// Leases are won and renewed even while no task waits here, but after a term without a call
-    /// that is logged. A slot is returned again only after its last lease was given up, or has been
-    /// [ending](Lease::ending) for too long.
+    /// Returns `None` once no lease is waiting and the node does not compete: it is leaving, has
+    /// withdrawn, has ended, or only observes the slots. Keep calling until you get `None`, because
+    /// a waiting lease may carry a state that was handed over. Dropping the future loses no lease.
+    ///
+    /// The node wins and renews leases even while no task waits here, except in an
+    /// [election](crate::Leases::elect). Nobody works on such a slot, so the node logs a warning if
+    /// a lease is waiting and this method has not been called for a term.
+    ///
+    /// This method returns a new lease for the same slot only after you have given up the previous
+    /// one, or after that lease has been [ending](Lease::ending) for longer than its time limit.
     pub async fn next(&self) -> Option<Lease> {
         self.next_boxed().await
     }
@@ -144,13 +161,17 @@ impl Slots {
         self.set().count
     }
 
-    /// Returns the slot of `key`. It depends only on the key and the count, in every version.
+    /// Returns the slot that `key` belongs to. The result depends only on the key and the number of
+    /// slots, and is the same in every version of chinwag.
     pub fn slot_of(&self, key: impl AsRef<[u8]>) -> u32 {
         slot_of(key.as_ref(), self.count())
     }
 
-    /// Returns the node that should hold `slot` according to this node's member list, if any node
-    /// competes. This is a hint for routing: the slot may be vacant, or still moving to that node.
+    /// Returns the node that should hold `slot`, according to this node's member list. Returns
+    /// `None` if no node competes, or if there is no such slot.
+    ///
+    /// This is only a hint for routing, because the slot may have no holder yet, or may still be
+    /// moving to that node. To learn whether this node holds a slot, use [`Slots::check`].
     pub fn holder(&self, slot: u32) -> Option<NodeId> {
         let set = self.set();
         if slot >= set.count {
@@ -159,11 +180,13 @@ impl Slots {
         set.owners(&set.state(), slot, 1).pop()
     }
 
-    /// Checks that this node holds the slot of `key`, and returns the slot and its fencing token.
-    /// Call it with `?` at the start of a handler.
+    /// Checks that this node holds the slot of `key`, and returns the slot and its [fencing
+    /// token](Lease::token). Call it with `?` at the start of a handler, before the handler changes
+    /// anything.
     ///
     /// # Errors
-    /// [`NotHolder`], which makes a [`SlotClient`] call again.
+    /// [`NotHolder`] if this node does not hold the slot. If the handler returns this error, a
+    /// [`SlotClient`] repeats the call at the slot's holder.
     pub fn check(&self, key: impl AsRef<[u8]>) -> Result<Held, NotHolder> {
         let set = self.set();
         let slot = self.slot_of(key);
@@ -174,12 +197,21 @@ impl Slots {
     }
 
     /// Returns a client for the service `S` of whichever node holds the slot of `key`.
+    ///
+    /// If the slot moves during a call, the client [follows it](SlotClient#calls-follow-the-lease).
+    /// With the default term, the client notices the move within half a second, or in about a
+    /// second if the former holder is silent.
     pub fn client<S: Service>(&self, key: impl AsRef<[u8]>) -> SlotClient<S> {
         SlotClient::new(Router::Node(self.clone()), self.slot_of(key))
     }
 
     /// Prepares to send `items` to the holders of their keys, in one message for each holder.
-    /// `key_of` returns the key of an item. [`Batch::call`] sends them.
+    /// `key_of` returns the key of an item. [`Batch::call`] sends the items.
+    ///
+    /// If a slot has no holder, its items wait for one, up to the batch's
+    /// [timeout](Batch::timeout). Unlike a [`SlotClient`], a batch does not watch whether a slot
+    /// moves during a call. So a call to a silent holder lasts until that node is declared dead, or
+    /// until the timeout.
     pub fn batch<I, K: AsRef<[u8]> + ?Sized>(
         &self,
         items: impl IntoIterator<Item = I>,
@@ -188,8 +220,9 @@ impl Slots {
         Batch::new(Router::Node(self.clone()), items, key_of)
     }
 
-    /// Stops competing for these slots, as leaving the cluster does. All of this node's leases of
-    /// the name begin to end.
+    /// Stops competing for these slots, as a node does when it leaves the cluster. All of this
+    /// node's leases of the name begin to [end](Lease::ending). To compete again, call
+    /// [`Leases::spread`](crate::Leases::spread) or [`Leases::elect`](crate::Leases::elect) again.
     pub fn withdraw(&self) {
         self.set().withdraw_if(|_| true);
     }

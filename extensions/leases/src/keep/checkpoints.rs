@@ -14,11 +14,13 @@ use crate::machine::{LeaseId, Term};
 use crate::set::Set;
 use crate::warnings::{self, Warning};
 
-/// A place for the [checkpoints](crate::Slots::keep_with_checkpoints) of slots. With the feature
-/// `store`, the `Store` of `chinwag-store` is one.
+/// A database for [checkpoints](crate::Slots::keep_with_checkpoints), which are saved copies of the
+/// states of slots. With the feature `store`, chinwag's `Store` implements this trait.
 ///
-/// A paused holder can save long after its lease has ended. So your database must keep the
-/// checkpoint with the highest pair of token and number, and not the one that arrives last:
+/// A paused holder can save long after its lease has ended, when a later holder has already saved a
+/// newer state. So your database must not simply keep the checkpoint that arrives last. Each save
+/// has the token of its lease, and a number that counts that lease's saves. Keep the checkpoint
+/// with the highest token, and among those the one with the highest number:
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -47,18 +49,25 @@ use crate::warnings::{self, Warning};
 /// }
 /// ```
 ///
-/// An error or a panic is logged, and the call is repeated. A future can be dropped when its slot
-/// moves on. Give your queries a timeout, because a slot's next save waits for the running one.
+/// The example has the slots of only one name. If your table serves several names, identify a
+/// checkpoint by [`LeaseInfo::name`], [`LeaseInfo::count`] and [`LeaseInfo::slot`].
 ///
-/// A node runs more calls at once while they stay quick, and fewer when they slow down or fail.
-/// Loads come before the saves that no commit and no leave waits for.
+/// If a method fails or panics, the node logs that and tries again. The node may drop a method's
+/// future when the slot moves to another node. Give your queries a timeout, because a slot's next
+/// save waits until the running one has ended.
+///
+/// The node adapts to your database: it runs more calls at once while they stay quick, and fewer
+/// when they slow down or fail. Loads go before the periodic saves, so that a dead node's slots are
+/// soon served again.
 pub trait Checkpoints: Send + Sync + 'static {
-    /// Saves `state`, which is CBOR, as the checkpoint of the slot of `lease`. `number` counts the
-    /// saves of that lease from 1. Does nothing if the slot has a checkpoint with a higher token,
-    /// or with the same token and a higher number.
+    /// Saves `state`, which is encoded as CBOR, as the checkpoint of the slot of `lease`. `number`
+    /// counts the saves of that lease, from 1.
+    ///
+    /// If the slot already has a checkpoint with a higher token, or with the same token and a
+    /// higher number, keep that checkpoint and return `Ok`.
     ///
     /// # Errors
-    /// The state may not be durable.
+    /// Return an error unless the save is known to be durable.
     fn save(
         &self,
         lease: &LeaseInfo,
@@ -66,11 +75,12 @@ pub trait Checkpoints: Send + Sync + 'static {
         state: Bytes,
     ) -> impl Future<Output = Result<(), BoxError>> + Send;
 
-    /// Returns the checkpoint of the slot of `lease`, or `None` if the slot has none. It must see
-    /// each save that has succeeded, on any node.
+    /// Returns the checkpoint of the slot of `lease`, or `None` if the slot has none. The result
+    /// must reflect every save that has succeeded, on any node.
     ///
     /// # Errors
-    /// The checkpoint cannot be read now. Never return `None` for that.
+    /// Return an error if the checkpoint cannot be read now. Never return `None` for that, because
+    /// the slot would start from a new state, and save it over the checkpoint.
     fn load(
         &self,
         lease: &LeaseInfo,

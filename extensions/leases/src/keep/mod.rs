@@ -50,16 +50,28 @@ use self::traffic::Traffic;
 use crate::error::{BoxError, CommitError, LeasesError, NotHolder};
 use crate::slots::{Held, Slots};
 
-/// A handle for the states `S` of the slots that this node holds, from [`Slots::keep`]. It is cheap
-/// to clone, and does not keep the node alive.
+/// A handle for the states of the slots that this node holds, from [`Slots::keep`] or
+/// [`Slots::keep_with_checkpoints`].
 ///
-/// **No acknowledged change is dropped in silence.** A crash or a lost lease costs the changes
-/// since the last save, and [`Kept::commit`] waits for that save. A state that cannot be read stops
-/// its slot, and the condition `slots NAME` makes the node unready. A state that cannot be saved is
-/// still served, and fails [`Node::run`](chinwag::Node::run) if the leave drops it. Without
-/// checkpoints, a state ends with the last node that competes, which is no failure.
+/// Many keys share one slot, and each slot has one state of the type `S`. [`Kept::with`] finds a
+/// key's slot, locks its state, and runs a closure. When a slot moves, the node hands its state
+/// over to the next holder.
 ///
-/// When the last clone is dropped, the node hands its states over and stops competing.
+/// The handle is cheap to clone, and does not keep the node alive. When the last clone is dropped,
+/// the node hands its states over and stops competing.
+///
+/// # When changes are lost
+///
+/// If a node crashes, or another node takes a slot whose lease has expired, the slot loses the
+/// changes since its last checkpoint. Without checkpoints, it loses its whole state.
+/// [`Kept::commit`] waits for a checkpoint, so a change that it has confirmed is not lost.
+///
+/// If this program cannot decode a state, the node keeps that state but does not serve its slot.
+/// The condition `slots NAME` then makes the node unready.
+///
+/// If a state can be neither handed over nor saved, the node goes on serving it. If the node then
+/// leaves and loses the state, [`Node::run`](chinwag::Node::run) fails. Without checkpoints, the
+/// states also end when the last competing node leaves, but that is expected, so `run` succeeds.
 #[must_use = "dropping it gives up the slots"]
 pub struct Kept<S> {
     handle: Arc<Handle>,
@@ -68,13 +80,12 @@ pub struct Kept<S> {
 
 /// # Slots with state
 impl Slots {
-    /// Keeps a state for each slot that this node holds, and hands it over when the slot moves.
-    /// This takes all leases of the name, so do not call [`Slots::next`] as well.
+    /// Keeps a state in memory for each slot that this node holds, and hands the state over when
+    /// the slot moves. This takes all of the node's leases of the name, so do not call
+    /// [`Slots::next`] as well.
     ///
-    /// `load` makes the state of a slot that nobody hands over. The slot is not served meanwhile.
-    /// If `load` fails or panics, that is logged, and it is called again. If the lease ends first,
-    /// its future is dropped. To use a database handle in it, write
-    /// `move |slot| load(database.clone(), slot)`.
+    /// When the node gets a slot without a state, as at the first start or after a crash, it calls
+    /// `load` to make one:
     ///
     /// ```
     /// # use std::collections::BTreeSet;
@@ -85,13 +96,22 @@ impl Slots {
     /// # }
     /// ```
     ///
-    /// The state travels as [CBOR](chinwag::messages::Cbor). So a rollout can add a field with
-    /// `#[serde(default)]`. The old program drops that field, and keeps the others. For other
-    /// changes of the type, see [`Loading::inherit`]. A state that cannot be encoded, or exceeds
-    /// one message, stays on its node.
+    /// The slot is not served until `load` has succeeded. If `load` fails or panics, the node logs
+    /// that and calls it again. If the lease ends first, the future of `load` is dropped. To use a
+    /// database handle in `load`, write `move |slot| load(database.clone(), slot)`.
+    ///
+    /// The state travels as [CBOR](chinwag::messages::Cbor), so a new release can add a field with
+    /// `#[serde(default)]`. If the old release gets such a state, it drops that field and keeps the
+    /// others. For other changes of the type, see [`Loading::inherit`].
+    ///
+    /// A state cannot move if it exceeds one message (`message_len_max`), or if it cannot be
+    /// encoded, for example because it is nested more than 256 deep. Its node then goes on serving
+    /// the slot, and stays ready. For a state that serde cannot encode, use
+    /// [`Lease::hand_over`](crate::Lease::hand_over) instead of this method.
     ///
     /// # Errors
-    /// [`LeasesError::Kept`] if the node keeps these slots already, and [`LeasesError::Leaving`].
+    /// [`LeasesError::Kept`] if the node keeps these slots already, and [`LeasesError::Leaving`] if
+    /// the node is leaving or has ended.
     pub fn keep<S, F>(
         self,
         load: impl Fn(Loading) -> F + Send + Sync + 'static,
@@ -103,19 +123,26 @@ impl Slots {
         Kept::new(self, None, load)
     }
 
-    /// Keeps states as [`Slots::keep`] does, and also saves them in `checkpoints`. A slot takes the
-    /// state that is handed over, else its checkpoint, else the result of `load`.
+    /// Keeps states as [`Slots::keep`] does, and also saves copies of them in `checkpoints`, so
+    /// that they survive a crash.
     ///
-    /// A state is saved when it has changed or was handed over, but at most once per `interval`,
-    /// unless [`Kept::commit`] waits. If the checkpoints cannot keep up, the slots take turns, and
-    /// are saved less often. The metric `chinwag_leases_unsaved_seconds` has the age of the oldest
-    /// unsaved change, and `chinwag_leases_saves_failed_total` counts the failures.
+    /// A new holder uses the state that was handed over, if there is one. Otherwise it loads the
+    /// slot's checkpoint, and if there is none, it calls `load`. If loading the checkpoint fails,
+    /// the node tries again, and does not serve the slot meanwhile.
     ///
-    /// A hand-over waits only for commits. If no node takes the state, it is saved once more. A
-    /// leave waits for that, but gives up once saves have only failed for 5 s, or at the node's
-    /// `drain_timeout`. [`Node::run`](chinwag::Node::run) then fails.
+    /// The node saves a slot's whole state after that state has changed or has arrived in a
+    /// hand-over. It saves each slot at most once per `interval`, except that [`Kept::commit`]
+    /// causes a save at once. If `checkpoints` cannot keep up, the slots take turns, and each is
+    /// saved less often. The metric `chinwag_leases_unsaved_seconds` has the age of the oldest
+    /// unsaved change, and `chinwag_leases_saves_failed_total` counts the failed saves.
     ///
-    /// A checkpoint that cannot be loaded is tried again, and its slot is not served meanwhile.
+    /// Before a slot moves, it waits for the saves of its open commits. It does not wait for other
+    /// saves, because the next holder saves the state that it receives. If no node takes the state,
+    /// this node saves it once more.
+    ///
+    /// A leave waits for those last saves. It gives up when saves have failed for 5 s without any
+    /// success, or at the node's `drain_timeout`. The unsaved changes are then lost, and
+    /// [`Node::run`](chinwag::Node::run) fails.
     ///
     /// # Errors
     /// As [`Slots::keep`].
@@ -151,19 +178,24 @@ impl<S: Serialize + DeserializeOwned + Send + 'static> Kept<S> {
 }
 
 impl<S: 'static> Kept<S> {
-    /// Calls `change` with the state of the slot of `key`, and returns its result. The state is
-    /// locked meanwhile and cannot move, so `change` should be quick. The change is saved later, so
-    /// a crash can lose it.
+    /// Finds the slot of `key`, locks its state, and calls `change` with it. Returns the result of
+    /// `change`.
+    ///
+    /// Keep `change` quick, because other calls for the slot wait for the lock, and the slot cannot
+    /// move meanwhile. The change is not saved yet when this method returns, so a crash can lose
+    /// it. To wait for the save, use [`Kept::commit`].
     ///
     /// # Errors
     /// [`NotHolder`] if this node does not hold the slot, or is still loading its state. `change`
-    /// has not run then. Return the error from a handler, and a [`SlotClient`](crate::SlotClient)
-    /// calls again.
+    /// has not run then. If a handler returns this error, a [`SlotClient`](crate::SlotClient)
+    /// repeats the call.
     ///
     /// # Panics
-    /// If `change` panics. The state may then be half changed, so it is neither saved nor handed
-    /// over, and the slot loads again. Also if `change` uses a state through any `Kept`, because
-    /// that could deadlock.
+    /// If `change` panics. The state may then be half changed, so the node discards it, and loads
+    /// the slot again from its checkpoint or from `load`. The slot's unsaved changes are lost.
+    ///
+    /// This method also panics if `change` uses a state through any `Kept`, because that could
+    /// deadlock.
     pub fn with<T>(
         &self,
         key: impl AsRef<[u8]>,
@@ -172,14 +204,18 @@ impl<S: 'static> Kept<S> {
         self.handle.with_cell(key.as_ref(), |cell| cell.with(change))
     }
 
-    /// Calls `read` with the state of the slot of `key`, and returns its result. Unlike
-    /// [`Kept::with`], it causes no save. It sees changes that are not saved yet.
+    /// Finds the slot of `key`, locks its state, and calls `read` with it. Returns the result of
+    /// `read`.
+    ///
+    /// Unlike [`Kept::with`], this method causes no save. It sees changes that are not saved yet,
+    /// and that a crash can still lose.
     ///
     /// # Errors
     /// As [`Kept::with`].
     ///
     /// # Panics
-    /// As [`Kept::with`], but the state stays.
+    /// As [`Kept::with`], except that the node keeps the state, because `read` cannot have changed
+    /// it.
     pub fn read<T>(
         &self,
         key: impl AsRef<[u8]>,
@@ -188,8 +224,8 @@ impl<S: 'static> Kept<S> {
         self.handle.with_cell(key.as_ref(), |cell| cell.read(read))
     }
 
-    /// Calls `change` as [`Kept::with`] does, and returns its result once the change is durable: a
-    /// checkpoint with it is saved, and the lease was still held after that save.
+    /// Calls `change` as [`Kept::with`] does, and returns its result once a checkpoint with the
+    /// change is saved.
     ///
     /// ```
     /// # use std::collections::BTreeSet;
@@ -200,16 +236,25 @@ impl<S: 'static> Kept<S> {
     /// # }
     /// ```
     ///
-    /// It saves the slot's whole state, without waiting for the interval. Concurrent commits of a
-    /// slot share a save. If `change` changes nothing, this still makes sure that the state that it
-    /// has seen is saved. [`Kept::with`] and [`Kept::read`] see the change before it is saved.
+    /// This method also checks that the lease is still held after the save, because the next holder
+    /// could otherwise have loaded an older checkpoint. So after `Ok`, every later holder of the
+    /// slot has the change.
     ///
-    /// A slot that is to move first finishes its commits, for up to 5 s. `change` runs when the
-    /// future is first polled, and dropping the future later does not undo it.
+    /// A commit saves the slot's whole state, and does not wait for the checkpoints' interval.
+    /// Concurrent commits of one slot share a save. Before a slot moves, it waits up to 5 s for its
+    /// open commits.
+    ///
+    /// [`Kept::with`] and [`Kept::read`] see the change before it is saved. To read only saved
+    /// data, commit a closure that changes nothing. This method then returns once the state that
+    /// the closure has seen is saved.
+    ///
+    /// `change` runs when the future is first polled. Dropping the future after that does not undo
+    /// the change.
     ///
     /// # Errors
     /// See [`CommitError`]. Once `change` has run, the error is never `NotHolder`. So a
-    /// [`SlotClient`](crate::SlotClient) does not repeat a call whose change may have been made.
+    /// [`SlotClient`](crate::SlotClient) does not mistake that call for a refused one, which it
+    /// would repeat.
     ///
     /// # Panics
     /// As [`Kept::with`].
@@ -229,8 +274,8 @@ impl<S: 'static> Kept<S> {
         Ok(value)
     }
 
-    /// Calls `change` for each slot that this node serves now, in the order of their numbers. Use
-    /// it for timers, and to expire entries:
+    /// Calls `change` with the state of each slot that this node serves now, in the order of the
+    /// slots' numbers. Call it from a timer, for example to expire entries:
     ///
     /// ```
     /// # use std::collections::BTreeMap;
@@ -239,8 +284,8 @@ impl<S: 'static> Kept<S> {
     /// # }
     /// ```
     ///
-    /// Each call works like one of [`Kept::with`], and locks only its slot. A slot that is loading
-    /// or moving is left out, so visit the slots regularly.
+    /// Only one slot is locked at a time, and each change is saved like one of [`Kept::with`]. A
+    /// slot that is loading or moving is skipped, so call this method regularly.
     ///
     /// # Panics
     /// As [`Kept::with`].
@@ -252,7 +297,7 @@ impl<S: 'static> Kept<S> {
         }
     }
 
-    /// Returns the slots, for example to [call](Slots::client) their holders.
+    /// Returns the handle of the slots, for example to [call](Slots::client) their holders.
     pub fn slots(&self) -> &Slots {
         &self.handle.slots
     }

@@ -32,12 +32,21 @@ use super::checkpoints::{Checkpoints, LeaseInfo, SavedLocally, Unreadable};
 use crate::error::BoxError;
 use crate::set::Set;
 
-/// Keeps checkpoints in the keyspace `chinwag.checkpoints.1`. Each holder needs a replica, and each
-/// save or load a majority of the store's voters.
+/// Keeps checkpoints in the store's keyspace `chinwag.checkpoints.1`.
 ///
-/// A node whose store is unready leaves its slots to the nodes whose stores are ready, if there are
-/// any. A leaving node without a majority keeps its last checkpoints of up to 1 MB on its own
-/// replica. The slots of a name are not served while all its checkpoints have another count.
+/// Each node that holds slots needs a replica of the store, and every replica has all checkpoints.
+/// Each save and each load needs a majority of the store's voters.
+///
+/// Suppose that a node's store is not ready, because its disk is full or its new replica is still
+/// copying the data. That node takes no slots, and gives its own to the nodes whose stores are
+/// ready. The slots return when its store is ready again. If no node's store is ready, all nodes go
+/// on serving their slots.
+///
+/// If a leaving node finds no majority of the store, it saves its last checkpoints only on its own
+/// replica. This works for states of up to 1 MB.
+///
+/// Checkpoints belong to one name and one count of slots. If all checkpoints of a name have another
+/// count, the slots are not served, and their nodes are unready.
 impl Checkpoints for Store {
     async fn save(&self, lease: &LeaseInfo, number: u64, state: Bytes) -> Result<(), BoxError> {
         let folder = Folder::of(self, lease)?;
