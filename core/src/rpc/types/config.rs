@@ -122,6 +122,10 @@ pub struct Config {
     /// so that under overload they wait at the caller and not in handlers. Long polls,
     /// subscriptions and other calls with more time have the rest. Any other value is one pool for
     /// all calls. Long polls can then use up that pool, and delay short calls.
+    ///
+    /// A quarter of each pool is reserved for the calls that handlers make. So by default, other
+    /// code can have 768 calls with a timeout of up to 10 s open to one peer, and 11,520 with a
+    /// longer one.
     pub in_flight_max: u32,
     /// Bytes of the largest message body that is accepted: 1,024..=128 MiB. Default 16 MiB, because
     /// each connection may hold such a message in memory whole.
