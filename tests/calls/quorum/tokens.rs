@@ -18,7 +18,7 @@ pub(crate) struct Authenticate(pub(crate) fn(&[u8]) -> Option<&'static str>);
 impl Interceptor for Authenticate {
     fn before(&self, call: &mut CallInfo) -> Result<(), Status> {
         let Some(user) = call.headers().get("token").and_then(self.0) else {
-            return Err(Status::new(Code::AppError, "the token is missing or unknown"));
+            return Err(Status::new(Code::PermissionDenied, "the token is missing or unknown"));
         };
         call.headers_mut().remove("token"); // no handler needs it
         Ok(call.headers_mut().set("user", user.as_bytes())?)
