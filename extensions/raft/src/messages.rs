@@ -58,11 +58,6 @@ pub(crate) enum AppendEntriesResponse<C: RaftGroup> {
 }
 
 impl<C: RaftGroup> AppendEntriesResponse<C> {
-    #[cfg(feature = "redb")]
-    pub(crate) fn is_success(&self) -> bool {
-        matches!(self, Self::Success)
-    }
-
     /// Returns openraft's form of the reply to a request for the entries after `prev` up to `last`.
     pub(crate) fn into_result(
         self,

@@ -1,33 +1,108 @@
-//! The service of a [`Member`]: hands the calls of other members to this node's openraft.
+//! [`RaftService`]: passes the calls of other members to this node's openraft.
+//!
+//! A [`Member`] of [`start`](crate::start) is such a service by itself. A replica of `Replicated`
+//! wraps its member in another, which adds the checks that keep two groups apart. Both have the
+//! same [`handlers`].
+
+mod handlers;
 
 use std::fmt::Display;
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use chinwag::cluster::State;
-use chinwag::codec::CborCodec;
-use chinwag::messages::{Cbor, Codec, Method, Never, Received};
-use chinwag::server::{Handler, Methods, StreamHandler};
-use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Service, Status};
+use chinwag::codec::{CborCodec, CodecError};
+use chinwag::messages::{Cbor, Codec};
+use chinwag::server::Methods;
+use chinwag::{Bytes, Code, Context, Service, Status};
 use futures_lite::future::or;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
-use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest};
+use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
 use openraft::vote::RaftVote;
-use openraft::{LogIdOptionExt, RaftState, Snapshot};
+use openraft::{LogIdOptionExt, RaftState};
 
 use crate::group::RaftGroup;
 use crate::member::{Machine, Member};
 use crate::messages::{AppendEntriesResponse, VoteRequest};
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, CborBytes, Install,
-    MayStand, PreVote, Transfer, Vote,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, Install, MayStand, PreVote,
+    Transfer, Vote,
 };
-use crate::transfer::{Chunks, SnapshotData};
 use crate::verbatim;
 
-type AppendReply<C> = Result<Cbor<AppendEntriesResponse<C>>, Status>;
+/// The steps of the [`handlers`] in which a replica differs from a plain [`Member`]. The defaults
+/// are those of the plain member.
+pub(crate) trait RaftService<C: RaftGroup> {
+    type Machine: Machine<C>;
+
+    /// Returns the running member, or an error that says why there is none yet.
+    fn member(&self) -> Result<&Member<C, Self::Machine>, Status>;
+
+    /// Like [`member`](Self::member), but first refuses a caller of another group.
+    fn member_for(&self, _: &Context) -> Result<&Member<C, Self::Machine>, Status> {
+        self.member()
+    }
+
+    /// Fails unless the member runs, and the caller may send it entries or a snapshot.
+    fn check_leader(&self, cx: &Context) -> Result<(), Status> {
+        self.member()?;
+        admit(cx)
+    }
+
+    /// Returns the counter that shows the progress of a stream, if there is one.
+    fn received_len(&self) -> Option<Arc<AtomicU64>> {
+        None
+    }
+
+    fn decode_append(&self, body: Bytes) -> Result<AppendEntriesRequest<C>, CodecError> {
+        CborCodec::decode(body)
+    }
+
+    async fn handle_append(
+        &self,
+        _: &Context,
+        request: AppendEntriesRequest<C>,
+    ) -> Result<AppendEntriesResponse<C>, Status> {
+        self.member()?.append(request).await
+    }
+
+    /// The log of a plain member may be of any kind, so it gets only the decoded entries.
+    async fn handle_append_verbatim(
+        &self,
+        cx: &Context,
+        body: &[u8],
+    ) -> Result<Appended<C>, Status> {
+        let (request, _) = verbatim::unpack::<C>(body, CborCodec::decode).map_err(failed)?;
+        self.check_leader(cx)?;
+        self.handle_append(cx, request).await.map(Appended::Answer)
+    }
+
+    async fn handle_install(
+        &self,
+        _: &Context,
+        vote: VoteOf<C>,
+        snapshot: SnapshotOf<C, <Self::Machine as RaftStateMachine<C>>::SnapshotData>,
+    ) -> Result<SnapshotResponse<C>, Status> {
+        self.member()?.install(vote, snapshot).await
+    }
+
+    /// Refuses or records a transfer of the leadership, before openraft gets it.
+    fn prepare_transfer(&self, _: &TransferLeaderRequest<C>) -> Result<(), Status> {
+        Ok(())
+    }
+}
+
+impl<C: RaftGroup, M: Machine<C>> RaftService<C> for Member<C, M> {
+    type Machine = M;
+
+    fn member(&self) -> Result<&Self, Status> {
+        Ok(self)
+    }
+}
 
 impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
     const NAME: &'static str = C::SERVICE;
@@ -39,35 +114,24 @@ impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
     }
 }
 
-macro_rules! handlers {
-    ($($method:ident => $function:ident $(after $prepare:ident)?,)*) => {$(
-        impl<C: RaftGroup, M: Machine<C>> Handler<$method<C>> for Member<C, M> {
-            async fn handle(
-                &self,
-                cx: &Context,
-                request: Received<<$method<C> as Method>::Request>,
-            ) -> Result<<$method<C> as Method>::Reply, Status> {
-                admit(cx)?;
-                let request = owned(request);
-                $(let request = self.$prepare(request).await?;)?
-                self.raft.$function(request).await.map(Cbor::new).map_err(failed)
-            }
-        }
-    )*};
-}
-
-handlers! {
-    Vote => vote after admit_candidate,
-    PreVote => pre_vote after admit_candidate,
-    Transfer => handle_transfer_leader,
-}
-
 impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
-    /// Returns openraft's form of `request`, unless the candidate's log ends below the floor.
+    /// Returns whether this member would take the leadership over.
+    fn would_lead(&self) -> bool {
+        let id = self.node.runtime().id().get();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let votes = metrics.membership_config.voter_ids().any(|voter| voter == id);
+        self.may_stand() && votes && metrics.running_state.is_ok()
+    }
+
+    /// Returns openraft's form of `request`, unless its caller is refused or the candidate's log
+    /// ends below the floor.
     async fn admit_candidate(
         &self,
+        cx: &Context,
         request: VoteRequest<C>,
     ) -> Result<openraft::raft::VoteRequest<C>, Status> {
+        admit(cx)?;
         if request.last_log_id < self.floor {
             return Err(failed("the candidate lacks entries that this member may have lost"));
         }
@@ -147,80 +211,6 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
     }
 }
 
-impl<C: RaftGroup, M: Machine<C>> Handler<Append<C>> for Member<C, M> {
-    async fn handle(&self, cx: &Context, body: CborBytes) -> AppendReply<C> {
-        let request = CborCodec::decode(body.into_inner()).map_err(undecodable)?;
-        admit(cx)?;
-        self.append(request).await.map(Cbor::new)
-    }
-}
-
-impl<C: RaftGroup, M: Machine<C>> Handler<MayStand> for Member<C, M> {
-    async fn handle(&self, _: &Context, _: Cbor<()>) -> Result<Cbor<bool>, Status> {
-        let id = self.node.runtime().id().get();
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let votes = metrics.membership_config.voter_ids().any(|voter| voter == id);
-        Ok(Cbor::new(self.may_stand() && votes && metrics.running_state.is_ok()))
-    }
-}
-
-impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendLarge<C>> for Member<C, M> {
-    const IS_LONG: bool = true;
-
-    async fn handle(
-        &self,
-        cx: &Context,
-        _: Cbor<()>,
-        incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> AppendReply<C> {
-        let request = CborCodec::decode(collect::<C>(cx, incoming).await?).map_err(failed)?;
-        self.append(request).await.map(Cbor::new)
-    }
-}
-
-/// The log of a plain member may be of any kind, so it gets only the decoded entries.
-impl<C: RaftGroup, M: Machine<C>> Handler<AppendVerbatim<C>> for Member<C, M> {
-    async fn handle(&self, cx: &Context, body: Received<Raw>) -> Result<Cbor<Appended<C>>, Status> {
-        let (request, _) = verbatim::unpack::<C>(&body, CborCodec::decode).map_err(failed)?;
-        admit(cx)?;
-        self.append(request).await.map(Appended::Answer).map(Cbor::new)
-    }
-}
-
-impl<C: RaftGroup, M: Machine<C>> StreamHandler<AppendVerbatimLarge<C>> for Member<C, M> {
-    const IS_LONG: bool = true;
-
-    async fn handle(
-        &self,
-        cx: &Context,
-        _: Cbor<()>,
-        incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> Result<Cbor<Appended<C>>, Status> {
-        let body = collect::<C>(cx, incoming).await?;
-        Handler::<AppendVerbatim<C>>::handle(self, cx, body).await
-    }
-}
-
-impl<C: RaftGroup, M: Machine<C>> StreamHandler<Install<C>> for Member<C, M> {
-    async fn handle(
-        &self,
-        cx: &Context,
-        request: Received<<Install<C> as Method>::Request>,
-        incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> Result<<Install<C> as Method>::Reply, Status> {
-        admit(cx)?;
-        let (vote, meta) = owned(request);
-
-        let mut chunks = Chunks::new(incoming, C::TRANSFER_LEN_MAX);
-        let snapshot = M::SnapshotData::receive(&mut chunks).await.map_err(failed)?;
-        self.install(vote, Snapshot { meta, snapshot }).await.map(Cbor::new)
-    }
-}
-
 /// Returns the index of the first entry whose id is greater than `end`, if the log ends before the
 /// index of `end`.
 fn first_superseded<C: RaftGroup>(state: &RaftState<C>, end: &LogIdOf<C>) -> Option<u64> {
@@ -231,13 +221,6 @@ fn first_superseded<C: RaftGroup>(state: &RaftState<C>, end: &LogIdOf<C>) -> Opt
 
     let uncommitted = state.local_committed().next_index()..=last;
     uncommitted.rev().take_while(|index| state.log_ids.get(*index).as_ref() > Some(end)).last()
-}
-
-/// Reads a whole stream into memory, if its sender may take part in a group.
-async fn collect<C: RaftGroup>(cx: &Context, incoming: Incoming<Raw>) -> Result<Bytes, Status> {
-    admit(cx)?;
-    let mut chunks = Chunks::new(incoming, C::TRANSFER_LEN_MAX);
-    Bytes::receive(&mut chunks).await.map_err(failed)
 }
 
 /// Refuses a caller that cannot take part in a group: a guest, or a node that has left.
@@ -274,11 +257,6 @@ fn has_caller_left(cx: &Context) -> bool {
 /// not be `Clone`.
 pub(crate) fn owned<T>(body: Cbor<T>) -> T {
     Arc::into_inner(body.into_arc()).expect("a body that was not cloned has one owner")
-}
-
-/// Returns the status for a request of [`Append`] that does not decode.
-pub(crate) fn undecodable(error: impl Display) -> Status {
-    Status::new(Code::SchemaMismatch, format!("the entries do not decode as CBOR: {error}"))
 }
 
 pub(crate) fn failed(error: impl Display) -> Status {

@@ -2,6 +2,8 @@
 
 use std::future::Future;
 use std::io::{self, Cursor};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use chinwag::{Bytes, Incoming, Raw};
 
@@ -44,11 +46,17 @@ pub struct Chunks {
     incoming: Incoming<Raw>,
     len: u64,
     len_max: u64,
+    /// A copy of `len`, by which the probes of a leader see that a replica makes progress.
+    progress: Option<Arc<AtomicU64>>,
 }
 
 impl Chunks {
-    pub(crate) fn new(incoming: Incoming<Raw>, len_max: u64) -> Self {
-        Self { incoming, len: 0, len_max }
+    pub(crate) fn new(
+        incoming: Incoming<Raw>,
+        len_max: u64,
+        progress: Option<Arc<AtomicU64>>,
+    ) -> Self {
+        Self { incoming, len: 0, len_max, progress }
     }
 
     /// Returns the next chunk, or `None` when the snapshot is complete.
@@ -63,6 +71,10 @@ impl Chunks {
         if self.len > self.len_max {
             let why = format!("it has over {} bytes (`RaftGroup::TRANSFER_LEN_MAX`)", self.len_max);
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+        }
+
+        if let (Some(progress), Some(_)) = (&self.progress, &chunk) {
+            progress.store(self.len, Relaxed);
         }
         Ok(chunk)
     }

@@ -1,36 +1,102 @@
-//! The handlers of Raft's own calls on a [`Replica`]. They refuse calls from other groups, and pass
-//! the rest to openraft.
+//! A [`Replica`] as a follower: its steps in the handlers of Raft's own calls. They refuse calls
+//! from other groups, and pass the rest to openraft.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use chinwag::messages::{Cbor, Method, Never, Received};
-use chinwag::server::{Handler, StreamHandler};
-use chinwag::{Bytes, Code, Context, Incoming, NodeRuntime, Outgoing, Raw, Status};
-use openraft::Snapshot;
+use chinwag::codec::CodecError;
+use chinwag::{Bytes, Code, Context, NodeRuntime, Status};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest};
-use openraft::type_config::alias::VoteOf;
+use openraft::type_config::alias::{SnapshotOf, VoteOf};
 
 use super::ignored_fields::refuse_entries;
 use super::run_to_end::run_to_end;
 use super::service::{RaftMember, Replica};
 use crate::messages::AppendEntriesResponse;
-use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, CborBytes, Install,
-    MayStand, PreVote, Transfer, Vote,
-};
+use crate::methods::Appended;
 use crate::network::FOLLOWS;
+use crate::replicated::bridge::Machine;
 use crate::replicated::history::Claim;
-use crate::replicated::state::AnyTypes;
+use crate::replicated::state::{AnyMachine, AnyTypes};
 use crate::replicated::wire::LogId;
-use crate::service::{admit, failed, owned, undecodable};
-use crate::transfer::Chunks;
-use crate::{RaftGroup, verbatim};
+use crate::service::{RaftService, admit, failed};
+use crate::verbatim;
 
-type AppendReply = Result<Cbor<AppendEntriesResponse<AnyTypes>>, Status>;
-type VerbatimReply = Result<Cbor<Appended<AnyTypes>>, Status>;
+impl RaftService<AnyTypes> for Replica {
+    type Machine = Machine<AnyMachine>;
+
+    fn member(&self) -> Result<&RaftMember, Status> {
+        Ok(self.running_member()?)
+    }
+
+    fn member_for(&self, cx: &Context) -> Result<&RaftMember, Status> {
+        if self.shared.identity.accepts(Claim::of(cx)) { self.member() } else { Err(other_group()) }
+    }
+
+    fn received_len(&self) -> Option<Arc<AtomicU64>> {
+        Some(self.received_len.clone())
+    }
+
+    fn decode_append(&self, body: Bytes) -> Result<AppendEntriesRequest<AnyTypes>, CodecError> {
+        self.shared.shell.decode_append(body)
+    }
+
+    async fn handle_append(
+        &self,
+        cx: &Context,
+        request: AppendEntriesRequest<AnyTypes>,
+    ) -> Result<AppendEntriesResponse<AnyTypes>, Status> {
+        self.append(cx, request, Vec::new()).await
+    }
+
+    async fn handle_append_verbatim(
+        &self,
+        cx: &Context,
+        body: &[u8],
+    ) -> Result<Appended<AnyTypes>, Status> {
+        let mut found = Vec::new();
+        let decode = |bytes| {
+            let (entry, ignored) = (self.shared.shell.receive_entry)(&bytes)?;
+            found.push(ignored);
+            Ok(entry)
+        };
+        let (request, originals) = verbatim::unpack::<AnyTypes>(body, decode).map_err(failed)?;
+
+        self.member()?;
+        let refusal = refuse_entries(&self.shared, cx, &request, &originals, found);
+        match refusal.await? {
+            Some(ignored) => Ok(Appended::Ignores(ignored)),
+            None => self.append(cx, request, originals).await.map(Appended::Answer),
+        }
+    }
+
+    async fn handle_install(
+        &self,
+        cx: &Context,
+        vote: VoteOf<AnyTypes>,
+        snapshot: SnapshotOf<AnyTypes, Bytes>,
+    ) -> Result<SnapshotResponse<AnyTypes>, Status> {
+        let last = snapshot.meta.last_log_id;
+        let install = self.member()?.install(vote, snapshot);
+        let is_installed = |reply: &SnapshotResponse<_>| reply.vote == vote;
+        self.follow(cx, vote, last.as_slice(), install, is_installed).await
+    }
+
+    fn prepare_transfer(&self, request: &TransferLeaderRequest<AnyTypes>) -> Result<(), Status> {
+        // The preferred voter of a shard may have begun to leave since the leader has asked it.
+        let member = self.member()?;
+        let is_target = *request.to_node_id() == member.node.runtime().id().get();
+        if is_target && member.shard.is_some() && !member.may_stand() {
+            return Err(failed("it is stopping, or has not caught up"));
+        }
+
+        // The monitor reads this term, so that it does not count a hand-over as an election.
+        self.shared.handed_over.fetch_max(request.from_leader().leader_id.term, Relaxed);
+        Ok(())
+    }
+}
 
 impl Replica {
     /// Appends the entries of `request`. The log saves them as `originals`, if there are any.
@@ -40,7 +106,7 @@ impl Replica {
         request: AppendEntriesRequest<AnyTypes>,
         originals: Vec<Bytes>,
     ) -> Result<AppendEntriesResponse<AnyTypes>, Status> {
-        let member = self.member()?;
+        let member = self.running_member()?;
         let runtime = member.node.runtime();
         if let Some(prev) = request.prev_log_id
             && !self.await_overtaken(cx, prev.index).await?
@@ -53,7 +119,8 @@ impl Replica {
         let entry_ids = request.entries.iter().map(|entry| entry.log_id);
         let ids: Vec<LogId> = request.prev_log_id.into_iter().chain(entry_ids).collect();
         let append = self.pass_to_openraft(member, &runtime, request, originals);
-        let reply = self.follow(cx, vote, &ids, append, AppendEntriesResponse::is_success).await?;
+        let is_success = |reply: &_| matches!(reply, &AppendEntriesResponse::Success);
+        let reply = self.follow(cx, vote, &ids, append, is_success).await?;
 
         // Any other reply, also a conflict, shows that openraft takes the caller for its leader.
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
@@ -104,36 +171,6 @@ impl Replica {
         let runtime = self.member()?.node.runtime();
         let appended = self.shared.log.appended(index);
         Ok(runtime.timeout(self.shared.timing.silence_max, appended).await.is_ok())
-    }
-
-    async fn append_verbatim(&self, cx: &Context, body: &[u8]) -> VerbatimReply {
-        let mut found = Vec::new();
-        let decode = |bytes| {
-            let (entry, ignored) = (self.shared.shell.receive_entry)(&bytes)?;
-            found.push(ignored);
-            Ok(entry)
-        };
-        let (request, originals) = verbatim::unpack::<AnyTypes>(body, decode).map_err(failed)?;
-
-        self.member()?;
-        let refusal = refuse_entries(&self.shared, cx, &request, &originals, found);
-        let reply = match refusal.await? {
-            Some(ignored) => Appended::Ignores(ignored),
-            None => Appended::Answer(self.append(cx, request, originals).await?),
-        };
-        Ok(Cbor::new(reply))
-    }
-
-    /// Reads a whole stream into memory, and shows its progress to the leader's probes.
-    async fn collect(&self, cx: &Context, incoming: Incoming<Raw>) -> Result<Bytes, Status> {
-        admit(cx)?;
-        let mut chunks = Chunks::new(incoming, AnyTypes::TRANSFER_LEN_MAX);
-        let mut all = Vec::new();
-        while let Some(chunk) = chunks.next().await.map_err(failed)? {
-            all.extend_from_slice(&chunk);
-            self.received_len.store(all.len() as u64, Relaxed);
-        }
-        Ok(all.into())
     }
 
     /// Runs `change`, which copies entries or a snapshot from the leader with `vote`, unless that
@@ -205,114 +242,6 @@ impl Replica {
         let own = self.member()?.with_state(|state| state.vote_ref().leader_id).await;
         let own = own.map_err(failed)?;
         Ok(own.is_some_and(|own| vote.leader_id >= own))
-    }
-}
-
-impl Handler<Append<AnyTypes>> for Replica {
-    async fn handle(&self, cx: &Context, body: CborBytes) -> AppendReply {
-        let request = self.shared.shell.decode_append(body.into_inner()).map_err(undecodable)?;
-        self.append(cx, request, Vec::new()).await.map(Cbor::new)
-    }
-}
-
-impl StreamHandler<AppendLarge<AnyTypes>> for Replica {
-    const IS_LONG: bool = true;
-
-    async fn handle(
-        &self,
-        cx: &Context,
-        _: Cbor<()>,
-        incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> AppendReply {
-        self.member()?;
-        let bytes = self.collect(cx, incoming).await?;
-        let request = self.shared.shell.decode_append(bytes).map_err(failed)?;
-        self.append(cx, request, Vec::new()).await.map(Cbor::new)
-    }
-}
-
-impl Handler<AppendVerbatim<AnyTypes>> for Replica {
-    async fn handle(&self, cx: &Context, body: Received<Raw>) -> VerbatimReply {
-        self.append_verbatim(cx, &body).await
-    }
-}
-
-impl StreamHandler<AppendVerbatimLarge<AnyTypes>> for Replica {
-    const IS_LONG: bool = true;
-
-    async fn handle(
-        &self,
-        cx: &Context,
-        _: Cbor<()>,
-        incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> VerbatimReply {
-        self.member()?;
-        let bytes = self.collect(cx, incoming).await?;
-        self.append_verbatim(cx, &bytes).await
-    }
-}
-
-impl StreamHandler<Install<AnyTypes>> for Replica {
-    async fn handle(
-        &self,
-        cx: &Context,
-        request: Received<<Install<AnyTypes> as Method>::Request>,
-        incoming: Incoming<Raw>,
-        _: Outgoing<Never>,
-    ) -> Result<Cbor<SnapshotResponse<AnyTypes>>, Status> {
-        let member = self.member()?;
-        let (vote, meta) = owned(request);
-        let last = meta.last_log_id;
-        let snapshot = Snapshot { meta, snapshot: self.collect(cx, incoming).await? };
-
-        let install = member.install(vote, snapshot);
-        let is_installed = |reply: &SnapshotResponse<_>| reply.vote == vote;
-        self.follow(cx, vote, last.as_slice(), install, is_installed).await.map(Cbor::new)
-    }
-}
-
-/// Implements the handlers that only check the caller's group, and then call the member's handler.
-macro_rules! of_member {
-    ($($method:ty),*) => {$(
-        impl Handler<$method> for Replica {
-            async fn handle(
-                &self,
-                cx: &Context,
-                request: Received<<$method as Method>::Request>,
-            ) -> Result<<$method as Method>::Reply, Status> {
-                if !self.shared.identity.accepts(Claim::of(cx)) {
-                    return Err(other_group());
-                }
-                Handler::<$method>::handle(&**self.member()?, cx, request).await
-            }
-        }
-    )*};
-}
-
-of_member!(Vote<AnyTypes>, PreVote<AnyTypes>, MayStand);
-
-impl Handler<Transfer<AnyTypes>> for Replica {
-    async fn handle(
-        &self,
-        cx: &Context,
-        request: Cbor<TransferLeaderRequest<AnyTypes>>,
-    ) -> Result<<Transfer<AnyTypes> as Method>::Reply, Status> {
-        if !self.shared.identity.accepts(Claim::of(cx)) {
-            return Err(other_group());
-        }
-        let member = self.member()?;
-
-        // The preferred voter of a shard may have begun to leave since the leader has asked it.
-        let is_target = *request.to_node_id() == member.node.runtime().id().get();
-        if is_target && member.shard.is_some() && !member.may_stand() {
-            return Err(failed("it is stopping, or has not caught up"));
-        }
-
-        // The monitor reads this term, so that it does not count a hand-over as an election.
-        self.shared.handed_over.fetch_max(request.from_leader().leader_id.term, Relaxed);
-        Handler::<Transfer<AnyTypes>>::handle(&**member, cx, request).await
     }
 }
 

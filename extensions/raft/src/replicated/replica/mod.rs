@@ -17,6 +17,6 @@ pub(super) use self::departures::Abandoned;
 pub(super) use self::ignored_fields::refuse_request;
 pub(super) use self::leader::{Leader, behind, can_serve, check_voter_count, unheard_for};
 pub(super) use self::life::{Life, Signals};
-pub(super) use self::service::{RaftMember, Replica};
+pub(crate) use self::service::{RaftMember, Replica};
 pub(super) use self::shards::Shards;
 pub(super) use self::shared::Shared;

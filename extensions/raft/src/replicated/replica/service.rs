@@ -46,7 +46,7 @@ pub(crate) struct Replica {
     /// The lock that the leader holds during a change of the voters or the learners.
     pub(crate) change: Arc<tokio::sync::Mutex<()>>,
     /// See [`Activity::received_len`].
-    pub(crate) received_len: AtomicU64,
+    pub(crate) received_len: Arc<AtomicU64>,
 }
 
 impl Replica {
@@ -59,7 +59,7 @@ impl Replica {
             foreign_leader: SetOnce::new(),
             base_answer: Mutex::new(answer),
             change: Arc::default(),
-            received_len: AtomicU64::new(0),
+            received_len: Arc::default(),
         }
     }
 
@@ -116,7 +116,7 @@ impl Replica {
     }
 
     /// Returns the running member, or an error that says why the replica has none yet.
-    pub(crate) fn member(&self) -> Result<&Arc<RaftMember>, Status> {
+    pub(crate) fn running_member(&self) -> Result<&Arc<RaftMember>, Status> {
         if let Some(member) = self.member.get() {
             return Ok(member);
         }

@@ -14,7 +14,7 @@ pub(super) use self::applied::Applied;
 pub(super) use self::apply_timer::ApplyTimer;
 pub(super) use self::changes::Changes;
 pub(super) use self::digest::loose_digest;
-pub(super) use self::erased::{AnyMachine, AnyTypes, AnyValue};
+pub(crate) use self::erased::{AnyMachine, AnyTypes, AnyValue};
 pub(super) use self::queries::Queries;
 pub(super) use self::shell::Shell;
 pub(super) use self::snapshots::{Snapshots, Summary};
