@@ -192,3 +192,16 @@ impl<C: RaftGroup> std::error::Error for StartError<C> {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// Waits until `is_met` returns true. It checks again whenever `changed` notifies its waiters.
+#[cfg(feature = "redb")]
+async fn wait_until(changed: &tokio::sync::Notify, is_met: impl Fn() -> bool) {
+    loop {
+        // The wait begins before the check, so that it misses no change between the two.
+        let notified = changed.notified();
+        if is_met() {
+            return;
+        }
+        notified.await;
+    }
+}

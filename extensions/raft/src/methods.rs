@@ -17,41 +17,46 @@ use serde::{Deserialize, Serialize};
 use crate::group::RaftGroup;
 use crate::messages::{AppendEntriesResponse, VoteRequest};
 
+/// Declares methods whose replies are CBOR. One that has a type after `with` is a stream, whose
+/// caller sends chunks of that type.
 macro_rules! methods {
-    ($($(#[$doc:meta])* $method:ident $name:literal: $request:ty => $reply:ty;)*) => {$(
+    ($(
+        $(#[$doc:meta])* $method:ident $name:literal: $request:ty => $reply:ty $(, with $chunk:ty)?;
+    )*) => {$(
         $(#[$doc])*
         pub(crate) struct $method<C>(PhantomData<C>);
 
         impl<C: RaftGroup> Method for $method<C> {
-            type Request = Cbor<$request>;
+            type Request = $request;
             type Reply = Cbor<$reply>;
             const NAME: &'static str = $name;
             const LAYOUTS: Layouts = Layouts::NONE;
         }
+
+        $(impl<C: RaftGroup> Streaming for $method<C> {
+            type In = $chunk;
+            type Out = Never;
+        })?
     )*};
 }
 
 methods! {
+    /// Appends entries, or is a heartbeat. The request is an `AppendEntriesRequest`. The member
+    /// itself encodes and decodes it, because the `C` of `Replicated` does not know the type of its
+    /// commands.
+    Append "append": CborBytes => AppendEntriesResponse<C>;
     /// A request of [`Append`] that is too large for one message, streamed in chunks.
-    AppendLarge "append large": () => AppendEntriesResponse<C>;
+    AppendLarge "append large": Cbor<()> => AppendEntriesResponse<C>, with Raw;
+    /// [`Append`] with the entries as the leader has saved them: see [`verbatim`](crate::verbatim).
+    AppendVerbatim "append verbatim": Raw => Appended<C>;
     /// A request of [`AppendVerbatim`] that is too large for one message, streamed in chunks.
-    AppendVerbatimLarge "append verbatim large": () => Appended<C>;
-    Vote "vote": VoteRequest<C> => VoteResponse<C>;
-    PreVote "pre-vote": VoteRequest<C> => VoteResponse<C>;
-    Transfer "transfer leader": TransferLeaderRequest<C> => TransferLeaderResponse<C>;
+    AppendVerbatimLarge "append verbatim large": Cbor<()> => Appended<C>, with Raw;
+    Vote "vote": Cbor<VoteRequest<C>> => VoteResponse<C>;
+    PreVote "pre-vote": Cbor<VoteRequest<C>> => VoteResponse<C>;
+    Transfer "transfer leader": Cbor<TransferLeaderRequest<C>> => TransferLeaderResponse<C>;
     /// Installs a snapshot. The request holds its metadata, and its data follows in chunks.
-    Install "install snapshot": (VoteOf<C>, SnapshotMetaOf<C>) => SnapshotResponse<C>;
-}
-
-/// Appends entries, or is a heartbeat. The request is an `AppendEntriesRequest`. The member itself
-/// encodes and decodes it, because the `C` of `Replicated` does not know the type of its commands.
-pub(crate) struct Append<C>(PhantomData<C>);
-
-impl<C: RaftGroup> Method for Append<C> {
-    type Request = CborBytes;
-    type Reply = Cbor<AppendEntriesResponse<C>>;
-    const NAME: &'static str = "append";
-    const LAYOUTS: Layouts = Layouts::NONE;
+    Install "install snapshot":
+        Cbor<(VoteOf<C>, SnapshotMetaOf<C>)> => SnapshotResponse<C>, with Raw;
 }
 
 /// Bytes that are CBOR already. Unlike `Raw`, this body has the layout hash of [`Cbor`].
@@ -70,16 +75,6 @@ impl Codec<Bytes> for PassThrough {
     fn decode(bytes: Bytes) -> Result<Bytes, CodecError> {
         Ok(bytes)
     }
-}
-
-/// [`Append`] with the entries as the leader has saved them: see [`verbatim`](crate::verbatim).
-pub(crate) struct AppendVerbatim<C>(PhantomData<C>);
-
-impl<C: RaftGroup> Method for AppendVerbatim<C> {
-    type Request = Raw;
-    type Reply = Cbor<Appended<C>>;
-    const NAME: &'static str = "append verbatim";
-    const LAYOUTS: Layouts = Layouts::NONE;
 }
 
 /// The reply to [`AppendVerbatim`].
@@ -110,19 +105,4 @@ impl Method for MayStand {
     type Reply = Cbor<bool>;
     const NAME: &'static str = "may stand";
     const LAYOUTS: Layouts = Layouts::NONE;
-}
-
-impl<C: RaftGroup> Streaming for AppendLarge<C> {
-    type In = Raw;
-    type Out = Never;
-}
-
-impl<C: RaftGroup> Streaming for AppendVerbatimLarge<C> {
-    type In = Raw;
-    type Out = Never;
-}
-
-impl<C: RaftGroup> Streaming for Install<C> {
-    type In = Raw;
-    type Out = Never;
 }

@@ -25,10 +25,6 @@ impl<T: Serialize + DeserializeOwned> CodecFns<T> {
 }
 
 impl<T> CodecFns<T> {
-    pub(crate) fn encode_to_save(self, value: T) -> io::Result<Bytes> {
-        (self.encode)(value)
-    }
-
     pub(crate) fn decode_saved(self, bytes: Bytes) -> io::Result<T> {
         (self.decode)(bytes).map_err(|why| invalid("decode", &why))
     }

@@ -6,7 +6,7 @@ use chinwag::Bytes;
 use chinwag_journal::{Memory, initialize};
 
 use super::executor::Executor;
-use super::tables::{self, Change, Mark, Slot, StoredSnapshot};
+use super::tables::{self, Mark, StoredSnapshot};
 use super::{LogError, LogFault, RedbLog};
 
 impl RedbLog {
@@ -16,8 +16,7 @@ impl RedbLog {
         marks: Vec<(Mark, Bytes)>,
         snapshot: StoredSnapshot,
     ) -> Result<Bytes, LogError> {
-        let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
-        let changes: Vec<Change> = marks.chain(snapshot.parts(Slot::Snapshot)).collect();
+        let changes = tables::initial(marks, &snapshot);
 
         let build = move || {
             let memory = Memory::default();

@@ -6,7 +6,7 @@ use chinwag::Bytes;
 use chinwag_journal::{Disk, Head, Permissions, RealDisk};
 
 use super::executor::Executor;
-use super::tables::{self, Change, Database, Mark, Slot, StoredSnapshot};
+use super::tables::{self, Change, Database, Mark, StoredSnapshot};
 use super::{HALF_LEN, LogError, LogFault, RedbLog};
 
 /// A file system.
@@ -41,7 +41,7 @@ impl Files {
             #[cfg(feature = "sim")]
             Self::Simulated(_) => Head::SIMULATED,
         };
-        self.create(path, Some(head), marks, snapshot).await
+        self.create(path, Some(head), tables::initial(marks, &snapshot)).await
     }
 
     /// Like [`Files::create_log`], but without a journal, because a backup is only read.
@@ -51,18 +51,15 @@ impl Files {
         marks: Vec<(Mark, Bytes)>,
         snapshot: StoredSnapshot,
     ) -> Result<(), LogError> {
-        self.create(path, None, marks, snapshot).await
+        self.create(path, None, tables::initial(marks, &snapshot)).await
     }
 
     async fn create(
         &self,
         path: PathBuf,
         head: Option<Head>,
-        marks: Vec<(Mark, Bytes)>,
-        snapshot: StoredSnapshot,
+        changes: Vec<Change>,
     ) -> Result<(), LogError> {
-        let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
-        let changes: Vec<Change> = marks.chain(snapshot.parts(Slot::Snapshot)).collect();
         let source = match self {
             Self::Real { source } => source.clone(),
             #[cfg(feature = "sim")]

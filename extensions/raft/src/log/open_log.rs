@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use chinwag::Bytes;
@@ -16,6 +16,7 @@ use super::executor::Executor;
 use super::originals::Originals;
 use super::tables::{self, Change, Database, Mark, Reader, Slot, StoredSnapshot};
 use super::tail::Tail;
+use crate::{lock, wait_until};
 
 /// The bytes of entries that may be queued for the disk before `append` waits.
 const QUEUED_LEN_MAX: usize = 16 << 20;
@@ -121,30 +122,23 @@ impl OpenLog {
     }
 
     pub(super) fn last_index(&self) -> Option<u64> {
-        self.state().tail.last_index()
+        lock(&self.state).tail.last_index()
     }
 
     /// Returns the number of transactions that have begun, and whether the last one still runs.
     pub(super) fn transactions(&self) -> (u64, bool) {
-        let state = self.state();
+        let state = lock(&self.state);
         (state.queued.number, state.has_writer)
     }
 
     /// Returns the shorter of two measurements, because one stall does not show a slow disk.
     pub(super) fn sync_time(&self) -> Duration {
-        let [earlier, latest] = self.state().sync_times;
+        let [earlier, latest] = lock(&self.state).sync_times;
         earlier.min(latest)
     }
 
     pub(super) async fn appended(&self, index: u64) {
-        loop {
-            // The wait begins before the check, so that it misses no append between the two.
-            let has_grown = self.has_grown.notified();
-            if self.last_index() >= Some(index) {
-                return;
-            }
-            has_grown.await;
-        }
+        wait_until(&self.has_grown, || self.last_index() >= Some(index)).await;
     }
 
     /// Returns the encoded entries in `range`. Stops after the entry with which they reach
@@ -162,7 +156,7 @@ impl OpenLog {
 
             let saved = self.read(older, move |reader| reader.entries(len_max)).await?;
             // The file is read later than the tail. Only a removal can have changed these entries.
-            if self.state().removals == removals {
+            if lock(&self.state).removals == removals {
                 break (saved, recent);
             }
         };
@@ -290,7 +284,7 @@ impl OpenLog {
     }
 
     pub(super) fn set_committed(&self, committed: Bytes) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.marks.insert(Mark::Committed, committed.clone());
         state.committed = Some(committed);
     }
@@ -305,7 +299,7 @@ impl OpenLog {
         self.submit(Some(Change::Append(entries)), done)?;
         self.has_grown.notify_waiters();
 
-        let is_behind = self.state().queued.len > QUEUED_LEN_MAX;
+        let is_behind = lock(&self.state).queued.len > QUEUED_LEN_MAX;
         if is_behind {
             self.flush(None).await?;
         }
@@ -370,7 +364,7 @@ impl OpenLog {
     /// Makes all queued and future operations fail with `fault`. Returns the database if it was
     /// still open.
     fn fail(&self, fault: &LogFault) -> Option<Arc<Database>> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         // The first fault stays, because it is the cause.
         if state.database.is_err() {
             return None;
@@ -388,20 +382,16 @@ impl OpenLog {
 
     /// Returns the database, unless the log has failed or is closed.
     fn database(&self) -> Result<Arc<Database>, LogError> {
-        self.state().database.clone().map_err(|fault| self.error(fault))
+        lock(&self.state).database.clone().map_err(|fault| self.error(fault))
     }
 
     /// Locks the state, unless the log has failed or is closed.
     fn open_state(&self) -> Result<MutexGuard<'_, State>, LogError> {
-        let state = self.state();
+        let state = lock(&self.state);
         if let Err(fault) = &state.database {
             return Err(self.error(fault.clone()));
         }
         Ok(state)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn error(&self, fault: LogFault) -> LogError {
@@ -500,7 +490,7 @@ impl Writer {
     /// Takes all queued changes. Returns their group and a closure that commits them, or `None` if
     /// nothing is queued or the log has failed.
     fn next_group(&mut self) -> Option<(Group, impl FnOnce() -> Result<(), LogFault> + use<>)> {
-        let mut state = self.log.state();
+        let mut state = lock(&self.log.state);
         let database = match &state.database {
             Ok(database) if !state.queued.waiters.is_empty() => database.clone(),
             _ => {
@@ -532,7 +522,7 @@ impl Writer {
     /// Records the `result` of the transaction of `group`, and passes it to the group's waiters.
     fn finish(&self, group: Group, result: Result<(), LogFault>, time: Duration) {
         match &result {
-            Ok(()) => self.log.state().saved(&group, time),
+            Ok(()) => lock(&self.log.state).saved(&group, time),
             Err(fault) => drop(self.log.fail(fault)),
         }
 

@@ -39,23 +39,18 @@ impl<C: RaftTypeConfig> EntryLog<C> {
         Self { log, codec, batch_len_max: None, renews_lease: true, waiting_len_max: usize::MAX }
     }
 
-    /// Limits each request to one batch. openraft counts only entries, and so would read and probe
-    /// with far more bytes.
-    pub(crate) fn in_batches_of(self, len_max: usize) -> Self {
-        Self { batch_len_max: Some(len_max), ..self }
-    }
-
-    /// Lets a member vote as soon as it starts, for a group that reads by no lease. After a vote
-    /// that has won, openraft would first wait for a whole lease. So it gets that vote as
-    /// undecided, until the leader calls again.
-    pub(crate) fn without_lease(self) -> Self {
-        Self { renews_lease: false, ..self }
-    }
-
-    /// Leaves long commands on the disk, for a state machine that loads them itself. openraft gets
-    /// a blank entry with the same id. Its answer to a write has only the id and any membership.
-    pub(crate) fn without_long_commands(self) -> Self {
-        Self { waiting_len_max: WAITING_LEN_MAX, ..self }
+    /// Returns the log of a replica of `Replicated`, which differs in three ways:
+    ///
+    /// - Each request is one batch of at most `len_max` bytes. openraft counts only entries, and so
+    ///   would read and probe with far more bytes.
+    /// - The member may vote as soon as it starts, because its group reads by no lease. After a
+    ///   vote that has won, openraft would first wait for a whole lease. So it gets that vote as
+    ///   undecided, until the leader calls again.
+    /// - Long commands stay on the disk, and the state machine loads them itself. openraft gets a
+    ///   blank entry with the same id. Its answer to a write has only the id and any membership.
+    pub(crate) fn of_replica(log: RedbLog, codec: CodecFns<C::Entry>, len_max: usize) -> Self {
+        let batch_len_max = Some(len_max);
+        Self { log, codec, batch_len_max, renews_lease: false, waiting_len_max: WAITING_LEN_MAX }
     }
 
     async fn read(&self, range: Range<u64>, len_max: usize) -> io::Result<Vec<C::Entry>> {
@@ -140,7 +135,7 @@ impl<C: RaftTypeConfig> EntryLog<C> {
         let index = entry.index();
         match self.log.originals().get::<C>(&entry)? {
             Some(bytes) => Ok((index, bytes)),
-            None => Ok((index, self.codec.encode_to_save(entry)?)),
+            None => Ok((index, (self.codec.encode)(entry)?)),
         }
     }
 }

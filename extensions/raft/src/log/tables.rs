@@ -179,6 +179,12 @@ pub(super) enum Change {
     SnapshotPart(SnapshotPart),
 }
 
+/// Returns the changes that give a new log these marks and this snapshot.
+pub(super) fn initial(marks: Vec<(Mark, Bytes)>, snapshot: &StoredSnapshot) -> Vec<Change> {
+    let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
+    marks.chain(snapshot.parts(Slot::Snapshot)).collect()
+}
+
 /// Creates the tables of a new log, and applies `changes` to them.
 pub(super) fn fill(writes: &WriteTransaction, changes: &[Change]) -> Result<(), redb::Error> {
     writes.open_table(HEAD)?.insert(FORMAT_KEY, FORMAT)?;

@@ -36,13 +36,11 @@ impl<C: RaftGroup> Batch<C> {
             return None;
         }
 
-        let request = AppendEntriesRequest {
-            vote: self.request.vote.clone(),
-            prev_log_id: Some(self.request.entries[count - 1].log_id()),
-            entries: self.request.entries.split_off(count),
-            leader_commit: self.request.leader_commit.clone(),
-        };
-        Some(Self { request, encoded: self.encoded.split_off(count) })
+        let mut rest = self.emptied();
+        rest.request.prev_log_id = Some(self.request.entries[count - 1].log_id());
+        rest.request.entries = self.request.entries.split_off(count);
+        rest.encoded = self.encoded.split_off(count);
+        Some(rest)
     }
 }
 

@@ -273,7 +273,7 @@ impl<S: StateMachine> SnapshotBuilder<S> {
         let copy = copy.ok_or_else(|| io::Error::other("this snapshot was built already"))??;
 
         let codec = self.codec;
-        self.log.unblock(move || codec.encode_to_save(copy)).await
+        self.log.unblock(move || (codec.encode)(copy)).await
     }
 }
 

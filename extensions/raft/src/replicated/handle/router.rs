@@ -96,13 +96,6 @@ struct Request<'a> {
     needed_field: NeededField,
 }
 
-/// The form in which a call carries its request.
-enum Form {
-    Value,
-    /// These very bytes, with the checksum of their fields that are harmless.
-    Bytes(Bytes, Option<u64>),
-}
-
 /// One call of a request, to the node that seems to lead.
 type Attempt<'a> = BoxFuture<'a, Result<Outcome<AnyValue>, Status>>;
 
@@ -315,8 +308,8 @@ impl Router {
         leader: u64,
         deadline: Instant,
     ) -> Result<Outcome<AnyValue>, Status> {
-        let call = |form| self.call(request, form, leader, deadline);
-        let mut ignored = match call(Form::Value).await? {
+        let call = |bytes, checksum| self.call(request, bytes, checksum, leader, deadline);
+        let mut ignored = match call(None, None).await? {
             Outcome::Ignores(ignored) => ignored,
             outcome => return Ok(outcome),
         };
@@ -325,7 +318,7 @@ impl Router {
         let bytes = Bytes::from((request.encode)().map_err(unsent)?);
         // A type that serializes a new `HashSet` gives other bytes each time.
         if !ignored.are_in(&bytes) {
-            ignored = match call(Form::Bytes(bytes.clone(), None)).await? {
+            ignored = match call(Some(bytes.clone()), None).await? {
                 Outcome::Ignores(ignored) => ignored,
                 outcome => return Ok(outcome),
             };
@@ -334,10 +327,11 @@ impl Router {
         if let Some(field) = (request.needed_field)(&ignored, &bytes) {
             return Err(Status::never_ran(Code::SchemaMismatch, harmless::refusal(leader, field)));
         }
-        call(Form::Bytes(bytes, Some(ignored.checksum()))).await
+        call(Some(bytes), Some(ignored.checksum())).await
     }
 
-    /// Calls `leader` once.
+    /// Calls `leader` once. If there are `bytes`, it sends those very bytes as the request.
+    /// `checksum` is that of their fields which are harmless.
     ///
     /// Writes that wait at the leader can use all of a connection's short calls. So a read travels
     /// as a long call, and is cancelled at its deadline. As urgent calls, slow reads would use up
@@ -345,14 +339,11 @@ impl Router {
     async fn call(
         &self,
         request: &Request<'_>,
-        form: Form,
+        bytes: Option<Bytes>,
+        checksum: Option<u64>,
         leader: u64,
         deadline: Instant,
     ) -> Result<Outcome<AnyValue>, Status> {
-        let (bytes, checksum) = match form {
-            Form::Value => (None, None),
-            Form::Bytes(bytes, checksum) => (Some(bytes), checksum),
-        };
         let (key, value) = harmless::header(checksum);
         let client = self.peers.client(leader)?.header(key, &value)?;
         let remaining = deadline.since(self.now());

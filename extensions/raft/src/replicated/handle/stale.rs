@@ -11,7 +11,6 @@ use super::router::Router;
 use crate::network::BoxFuture;
 use crate::replicated::replica::RaftMember;
 use crate::replicated::state::{AnyMachine, AnyValue};
-use crate::replicated::wire::Outcome;
 use crate::{Replicated, StateMachine};
 
 /// The interval at which a read checks whether a new replica has its first copy.
@@ -61,10 +60,7 @@ pub(super) async fn read_copy<T: Send + 'static>(
     let member = member_with_copy(router).await?;
     let queries = router.local().ok_or_else(|| no_replica(router))?.shared.queries.clone();
 
-    match queries.ask(&member, query).await? {
-        Outcome::Done(answer) => Ok(answer),
-        _ => Err(no_replica(router)),
-    }
+    queries.ask(&member, query).await?.ok_or_else(|| no_replica(router))
 }
 
 /// Waits until the local replica has a copy of the state, and returns its member.

@@ -158,10 +158,7 @@ fn join(
 ) -> Result<Admission, String> {
     let floor = reach(answers.values());
     // A replica that is still catching up may know only earlier voters.
-    let newest = answers
-        .values()
-        .find(|answer| answer.progress.is_some_and(|progress| progress.last == floor));
-    let newest = newest.ok_or("an answer from a voter that has caught up")?;
+    let newest = ending_at(answers, floor).ok_or("an answer from a voter that has caught up")?;
 
     // Half of a set intersects every majority of it. During a change, both sets must suffice.
     for voters in &newest.voters {
@@ -188,10 +185,12 @@ fn join(
 /// log has only its first entry, or if a replica may have held a later entry than any holds now.
 pub(crate) fn is_left_out(id: u64, answers: &BTreeMap<u64, ProbeAnswer>) -> bool {
     let Some(end) = reach(answers.values()).filter(|end| end.index > 0) else { return false };
-    let newest = answers
-        .values()
-        .find(|answer| answer.progress.is_some_and(|progress| progress.last == Some(end)));
-    newest.is_some_and(|answer| !answer.all_voters().contains(&id))
+    ending_at(answers, Some(end)).is_some_and(|answer| !answer.all_voters().contains(&id))
+}
+
+/// Returns the answer of a running replica whose log ends with the entry `last`.
+fn ending_at(answers: &BTreeMap<u64, ProbeAnswer>, last: Option<Position>) -> Option<&ProbeAnswer> {
+    answers.values().find(|answer| answer.progress.is_some_and(|progress| progress.last == last))
 }
 
 /// Returns whether any of these replicas knows of a group. Entry 0 only names the founders, and is

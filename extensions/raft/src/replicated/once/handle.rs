@@ -129,7 +129,7 @@ impl<S: StateMachine> Sessions<S> {
         let slot = self.group.router.slots.take();
 
         loop {
-            let session = self.session_id(slot.session(), forgotten, began).await?;
+            let session = self.session_id(&slot.session, forgotten, began).await?;
             let request = Cbor::new(SessionCommand::InSession(slot.write_id(session), command));
 
             match self.repeat(&request, began).await? {

@@ -1,5 +1,6 @@
 //! [`Slots`]: gives each write of a handle a slot that no other write uses at that time.
 
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex};
 
 use super::table::{SessionId, WriteId};
@@ -22,17 +23,18 @@ pub(super) struct SharedSession {
 #[derive(Default)]
 pub(crate) struct Slots(Mutex<Vec<Slot>>);
 
-#[derive(Clone)]
-struct Slot {
-    session: Arc<SharedSession>,
+/// A place in a session for one write at a time.
+pub(super) struct Slot {
+    pub(super) session: Arc<SharedSession>,
     number: u8,
     /// The sequence number of the latest write.
     sequence: u64,
 }
 
 impl Slots {
-    /// Takes a slot for a new write. If none is free, adds those of a session that is not open yet.
-    pub(super) fn take(&self) -> SlotGuard<'_> {
+    /// Takes a slot for a new write, until the guard is dropped. If none is free, adds those of a
+    /// session that is not open yet.
+    pub(super) fn take(&self) -> DropGuard<Slot, impl FnOnce(Slot)> {
         let mut free = lock(&self.0);
         if free.is_empty() {
             let session = Arc::<SharedSession>::default();
@@ -43,28 +45,12 @@ impl Slots {
         let mut slot = free.pop().expect("slots were just added");
         // A write uses its number up even if it is cancelled, since a copy of it can still arrive.
         slot.sequence += 1;
-        SlotGuard { slots: self, slot }
+        DropGuard::new(slot, |slot| lock(&self.0).push(slot))
     }
 }
 
-/// The slot of one write. Dropping it frees the slot.
-pub(super) struct SlotGuard<'a> {
-    slots: &'a Slots,
-    slot: Slot,
-}
-
-impl SlotGuard<'_> {
-    pub(super) fn session(&self) -> &Arc<SharedSession> {
-        &self.slot.session
-    }
-
+impl Slot {
     pub(super) fn write_id(&self, session: SessionId) -> WriteId {
-        WriteId(session, self.slot.number, self.slot.sequence)
-    }
-}
-
-impl Drop for SlotGuard<'_> {
-    fn drop(&mut self) {
-        lock(&self.slots.0).push(self.slot.clone());
+        WriteId(session, self.number, self.sequence)
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,15 +62,7 @@ impl Signals {
     /// Waits until the replica has started. Dropping the future stops the replica, because the
     /// caller then gets no handle to stop it with.
     pub(crate) async fn until_started(&self) -> Result<(), ReplicaError> {
-        struct StopOnDrop<'a>(&'a Signals);
-
-        impl Drop for StopOnDrop<'_> {
-            fn drop(&mut self) {
-                let _may_be_stopping = self.0.stop.set(());
-            }
-        }
-
-        let guard = StopOnDrop(self);
+        let guard = DropGuard::new(&self.stop, |stop| _ = stop.set(()));
         let started = async {
             self.started.wait().await;
             Ok(())
@@ -78,7 +71,7 @@ impl Signals {
         let result = or(started, ended).await;
 
         // The wait was not cancelled, so the guard must not stop the replica.
-        std::mem::forget(guard);
+        DropGuard::dismiss(guard);
         result
     }
 }

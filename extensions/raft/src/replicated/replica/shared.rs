@@ -107,8 +107,7 @@ impl Shared {
 
     /// Returns the log in openraft's traits.
     pub(crate) fn entry_log(&self) -> EntryLog<AnyTypes> {
-        let log = EntryLog::new(self.log.clone(), self.shell.entries);
-        log.in_batches_of(AnyTypes::BATCH_LEN_MAX).without_lease().without_long_commands()
+        EntryLog::of_replica(self.log.clone(), self.shell.entries, AnyTypes::BATCH_LEN_MAX)
     }
 
     /// Returns the last entry that this replica knows as committed. The log learns of it before the

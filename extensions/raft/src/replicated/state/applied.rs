@@ -7,8 +7,8 @@ use std::sync::Mutex;
 
 use tokio::sync::Notify;
 
-use crate::lock;
 use crate::replicated::wire::Position;
+use crate::{lock, wait_until};
 
 /// The last entry that a replica has applied in this run. A snapshot does not count.
 #[derive(Default)]
@@ -25,12 +25,6 @@ impl Applied {
 
     /// Waits until `entry` or a later one is applied.
     pub(crate) async fn reaches(&self, entry: Position) {
-        loop {
-            let changed = self.has_changed.notified();
-            if *lock(&self.last) >= Some(entry) {
-                return;
-            }
-            changed.await;
-        }
+        wait_until(&self.has_changed, || *lock(&self.last) >= Some(entry)).await;
     }
 }

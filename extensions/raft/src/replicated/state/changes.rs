@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use tokio::sync::Notify;
 
+use crate::wait_until;
+
 /// The number of commands and snapshots that have changed the state in this run of the replica.
 #[derive(Default)]
 pub(crate) struct Changes {
@@ -26,13 +28,6 @@ impl Changes {
 
     /// Waits until the count is above `seen`.
     pub(crate) async fn after(&self, seen: u64) {
-        loop {
-            // The wait begins before the check, so that a change between the two is not missed.
-            let changed = self.changed.notified();
-            if self.count() > seen {
-                return;
-            }
-            changed.await;
-        }
+        wait_until(&self.changed, || self.count() > seen).await;
     }
 }

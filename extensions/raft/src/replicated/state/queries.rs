@@ -14,7 +14,6 @@ use super::AnyMachine;
 use crate::lock;
 use crate::replicated::bridge::caught;
 use crate::replicated::replica::RaftMember;
-use crate::replicated::wire::Outcome;
 
 /// The queries that wait for one replica's state machine. Clones share them.
 #[derive(Clone, Default)]
@@ -24,12 +23,13 @@ pub(crate) struct Queries(Arc<Mutex<Vec<Weak<Slot>>>>);
 type Slot = Mutex<Option<Box<dyn FnOnce(&AnyMachine) + Send>>>;
 
 impl Queries {
-    /// Runs `query` on the state that `member` has now, or on a later one.
+    /// Runs `query` on the state that `member` has now, or on a later one. Returns `None` if the
+    /// replica has stopped.
     pub(crate) async fn ask<T: Send + 'static>(
         &self,
         member: &RaftMember,
         query: impl FnOnce(&AnyMachine) -> T + Send + 'static,
-    ) -> Result<Outcome<T>, Status> {
+    ) -> Result<Option<T>, Status> {
         let (answer, answered) = oneshot::channel();
         let run = move |state: &AnyMachine| {
             if !answer.is_closed() {
@@ -50,9 +50,9 @@ impl Queries {
         let _drops_the_slot_if_stopped = asked.await;
 
         match answered.await {
-            Ok(Ok(answer)) => Ok(Outcome::Done(answer)),
+            Ok(Ok(answer)) => Ok(Some(answer)),
             Ok(Err(panic)) => Err(Status::new(Code::Internal, panic.to_string())),
-            Err(_) => Ok(Outcome::NotNow("the replica has stopped".into())),
+            Err(_) => Ok(None),
         }
     }
 

@@ -20,7 +20,7 @@ use crate::network::Header;
 use crate::replicated::TARGET;
 use crate::replicated::name::GroupName;
 use crate::replicated::replica::RaftMember;
-use crate::{RedbLog, lock};
+use crate::{RedbLog, lock, wait_until};
 
 /// The key of the header that holds the index and the hash of the caller's latest snapshot.
 const HEADER: &str = "raft snapshot";
@@ -177,13 +177,7 @@ impl Snapshots {
     /// Waits until the entry at `index` must be purged, although a follower lacks it. That is so
     /// once followers have delayed a purge until the next snapshot.
     pub(crate) async fn overdue(&self, index: u64) {
-        loop {
-            let changed = self.has_overdue.notified();
-            if Some(index) <= lock(&self.state).overdue {
-                return;
-            }
-            changed.await;
-        }
+        wait_until(&self.has_overdue, || Some(index) <= lock(&self.state).overdue).await;
     }
 
     /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
