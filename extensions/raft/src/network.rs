@@ -1,28 +1,25 @@
 //! [`Network`] and [`Peer`]: openraft's calls to other members.
 
+mod append;
 mod batch;
 mod heartbeat;
+mod hooks;
 mod pipeline;
 mod search;
 mod window;
 
-use std::future::{Future, pending, ready};
-use std::io;
+use std::future::ready;
 use std::marker::PhantomData;
-use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use chinwag::cluster::WeakNode;
-use chinwag::codec::CborCodec;
-use chinwag::extension::IgnoredFields;
-use chinwag::messages::{Cbor, Codec, Method, Streaming};
-use chinwag::{Bytes, Code, NodeRuntime, Raw, Status};
+use chinwag::messages::{Cbor, Method, Streaming};
+use chinwag::{Code, NodeRuntime, Raw, Status};
 use futures_lite::future::or;
 use futures_lite::{Stream, StreamExt, stream};
 use openraft::base::BoxStream;
-use openraft::entry::RaftEntry;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
@@ -37,29 +34,18 @@ use serde::de::DeserializeOwned;
 use self::batch::Batch;
 #[cfg(feature = "redb")]
 pub(crate) use self::batch::first_batch;
+pub(crate) use self::hooks::Sender;
 use self::pipeline::Pipeline;
 pub(crate) use self::search::{LogEnd, Search};
 pub(crate) use self::window::Borrowed;
 use self::window::Window;
 use crate::group::RaftGroup;
 use crate::member::Machine;
-use crate::messages::AppendEntriesResponse;
-use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, IgnoredInBatch, Install,
-    PreVote, Transfer, Vote,
-};
+use crate::methods::{Install, PreVote, Transfer, Vote};
 use crate::roles::Roles;
 use crate::service::owned;
 use crate::shards::{Callee, ServiceNames};
 use crate::transfer::SnapshotData;
-use crate::{harmless, verbatim};
-
-/// The size in bytes up to which a batch of entries is short, even for a thin link. A member of
-/// [`start`](crate::start) sends it with the node's default call timeout.
-const SHORT_LEN_MAX: usize = 64 << 10;
-/// The timeout per byte of any other batch, which suits a link of 80 kbit/s. Without one, a
-/// member of [`start`](crate::start) could never purge the entries of a batch that hangs.
-const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
 /// The key of the empty header of a batch that may overtake an earlier one. The follower then waits
 /// for that one.
@@ -77,50 +63,6 @@ type Answer<C> = Result<AppendResult<C>, RPCError<C>>;
 
 /// The key and the value of a call's header.
 pub(crate) type Header = (&'static str, Vec<u8>);
-
-/// The data that a replica of `Replicated` adds to openraft's calls. A member that was started by
-/// [`start`](crate::start) adds none.
-pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
-    /// Returns the number of the group, if it has one.
-    fn shard(&self) -> Option<u64>;
-
-    /// Returns the longest time that a transaction of a working follower may take.
-    fn stall_max(&self) -> Duration;
-
-    /// Returns the time for which the answer to a heartbeat counts.
-    fn silence_max(&self) -> Duration;
-
-    /// Returns whether the leader has paused its heartbeats, so that another is elected.
-    fn withholds_heartbeats(&self) -> bool;
-
-    /// Returns whether appends must fail, because they would keep the followers from an election.
-    fn withholds_appends(&self) -> bool;
-
-    /// Returns the account of the bytes in flight that this group shares with others.
-    fn borrowed(&self) -> Arc<Borrowed>;
-
-    /// Returns the headers for the next call.
-    fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>>;
-
-    /// Returns the entries with these indices as the log has saved them, without those it lacks.
-    fn saved_entries(&self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<Bytes>>>;
-
-    /// Returns a field among `ignored` without which this program reads the `saved` entry as
-    /// another.
-    fn needed_field<'a>(&self, ignored: &'a IgnoredFields, saved: &[u8]) -> Option<&'a str>;
-
-    /// Records `why` a follower takes no further entries, for the writes that wait for it.
-    fn record_refusal(&self, why: &str);
-
-    /// Returns the end of the log of `follower`, or `None` if it does not tell.
-    fn ask_for_end(&self, follower: Callee) -> BoxFuture<'_, Option<LogEnd<C>>>;
-
-    /// Waits until the log reaches the entry with this index.
-    fn appended(&self, index: u64) -> BoxFuture<'_, ()>;
-
-    /// Waits until the entry with this index must be purged, although a follower lacks it.
-    fn overdue(&self, index: u64) -> BoxFuture<'_, ()>;
-}
 
 /// openraft's factory of connections to other members. It holds the node weakly, because the node's
 /// service holds openraft.
@@ -337,53 +279,6 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         }))
     }
 
-    /// Sends `batch`. It can take several calls, because openraft limits a request by its number of
-    /// entries and chinwag by its bytes. Its timeout also covers the `len_ahead` bytes of earlier
-    /// requests that are in flight.
-    async fn append_all(
-        &self,
-        mut batch: Batch<C>,
-        len_ahead: usize,
-    ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        let vote = batch.request.vote.clone();
-        let mut is_first = true;
-        loop {
-            let rest = batch.split_off(C::BATCH_LEN_MAX);
-            let Batch { request, encoded } = batch;
-            let prev_log_id = request.prev_log_id.clone();
-            let first_index = request.entries.first().map(RaftEntry::index);
-
-            let too_late = or(self.fail_when_deposed(&vote), self.fail_when_overdue(first_index));
-            let result = or(too_late, self.append(request, &encoded, len_ahead)).await;
-
-            batch = match (result, rest) {
-                (Ok(AppendEntriesResponse::Success), Some(rest)) => rest,
-                // Earlier parts have succeeded, and openraft would take this answer for that of
-                // the whole request.
-                (Ok(AppendEntriesResponse::Conflict) | Err(_), _) if !is_first => {
-                    return Ok(AppendEntriesResponse::PartialSuccess(prev_log_id));
-                }
-                (result, _) => return Ok(result.map_err(unreachable)?),
-            };
-            is_first = false;
-        }
-    }
-
-    /// Fails once this member no longer leads with `vote`. openraft would let the call go on, and
-    /// an open call delays the leave of its node.
-    async fn fail_when_deposed<T>(&self, vote: &VoteOf<C>) -> Result<T, Status> {
-        self.roles.clone().deposed(vote).await;
-        Err(Status::new(Code::Unavailable, "this member no longer leads"))
-    }
-
-    /// Fails once the entry at `index` must be purged. openraft purges nothing that a follower
-    /// lacks until a call to that follower fails, and then sends it a snapshot.
-    async fn fail_when_overdue<T>(&self, index: Option<u64>) -> Result<T, Status> {
-        let Some((sender, index)) = self.sender.as_ref().zip(index) else { return pending().await };
-        sender.overdue(index).await;
-        Err(Status::new(Code::Overloaded, "the follower cannot keep up, and gets a snapshot"))
-    }
-
     /// Returns a client with the headers for one call. Heartbeats and votes are urgent. Entries
     /// have a long timeout, and so do not compete with ordinary calls either.
     async fn client(&self, urgency: Urgency) -> Result<Callee, Status> {
@@ -401,20 +296,6 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         Ok(client)
     }
 
-    /// Returns a client for a batch that is sent behind `len_ahead` bytes of earlier ones.
-    async fn batch_client(
-        &self,
-        urgency: Urgency,
-        len_ahead: usize,
-        header: Option<&Header>,
-    ) -> Result<Callee, Status> {
-        let mut client = self.client(urgency).await?;
-        if let Some((key, value)) = header {
-            client = client.header(key, value)?;
-        }
-        if len_ahead > 0 { client.header(FOLLOWS, &[]) } else { Ok(client) }
-    }
-
     async fn call<K, R>(&self, request: &K::Request, option: &RPCOption) -> Result<R, RPCError<C>>
     where
         K: Method<Reply = Cbor<R>>,
@@ -424,124 +305,6 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         let client = client.timeout(option.hard_ttl());
         let reply = client.call_method::<K>(request).await.map_err(unreachable)?;
         Ok(owned(reply))
-    }
-
-    /// Returns the bytes of each entry: as the log has saved them, if the sender can tell.
-    async fn encoded(&self, entries: &[C::Entry]) -> Result<Vec<Bytes>, Status> {
-        let Some((sender, first)) = self.sender.as_ref().zip(entries.first()) else {
-            let encode = |entry| CborCodec::encode(entry).map(Bytes::from).map_err(unsent);
-            return entries.iter().map(encode).collect();
-        };
-
-        let indices = first.index()..first.index() + entries.len() as u64;
-        let saved = sender.saved_entries(indices).await.map_err(unsent)?;
-        if saved.len() != entries.len() {
-            return Err(unsent("the log has lost them"));
-        }
-        Ok(saved)
-    }
-
-    /// Sends one batch, whose entries have the bytes `encoded`. A replica sends these very bytes.
-    async fn append(
-        &self,
-        batch: AppendEntriesRequest<C>,
-        encoded: &[Bytes],
-        len_ahead: usize,
-    ) -> Result<AppendEntriesResponse<C>, Status> {
-        if self.sender.as_ref().is_some_and(|sender| sender.withholds_appends()) {
-            return Err(Status::unsent(Code::Unavailable, "this leader steps aside"));
-        }
-
-        if let Some(sender) = &self.sender
-            && !encoded.is_empty()
-        {
-            return self.append_verbatim(&**sender, &batch, encoded, len_ahead).await;
-        }
-
-        let body = CborCodec::encode(&batch).map_err(unsent)?.into();
-        let len = encoded.iter().map(Bytes::len).sum();
-        self.send::<Append<C>, AppendLarge<C>, _>(body, len, len_ahead, None).await
-    }
-
-    /// Sends the `saved` entries of `batch`, and again if the follower ignores harmless fields.
-    async fn append_verbatim(
-        &self,
-        sender: &dyn Sender<C>,
-        batch: &AppendEntriesRequest<C>,
-        saved: &[Bytes],
-        len_ahead: usize,
-    ) -> Result<AppendEntriesResponse<C>, Status> {
-        let body = verbatim::pack(batch, saved).map_err(unsent)?;
-        let len = saved.iter().map(Bytes::len).sum();
-        let send = |checksum| {
-            let header = Some(harmless::header(checksum));
-            let body = body.clone();
-            self.send::<AppendVerbatim<C>, AppendVerbatimLarge<C>, _>(body, len, len_ahead, header)
-        };
-
-        let ignored = match send(None).await? {
-            Appended::Answer(answer) => return Ok(answer),
-            Appended::Ignores(ignored) => ignored,
-        };
-        if let Some(field) = needed_field(sender, &ignored, saved) {
-            let why = harmless::refusal(self.id, field);
-            sender.record_refusal(&why);
-            return Err(Status::new(Code::SchemaMismatch, why));
-        }
-
-        match send(Some(ignored.checksum())).await? {
-            Appended::Answer(answer) => Ok(answer),
-            Appended::Ignores(_) => Err(Status::new(Code::Unavailable, "its program has changed")),
-        }
-    }
-
-    /// Sends the `body` of a batch whose entries have `len` bytes: as a message of the method `K`
-    /// if it fits, and otherwise by streaming it to the method `L`.
-    async fn send<K, L, R>(
-        &self,
-        body: Bytes,
-        len: usize,
-        len_ahead: usize,
-        header: Option<Header>,
-    ) -> Result<R, Status>
-    where
-        K: Method<Request: From<Bytes>, Reply = Cbor<R>>,
-        L: Streaming<Request = Cbor<()>, In = Raw, Reply = Cbor<R>>,
-        R: Serialize + DeserializeOwned + Send + Sync + 'static,
-    {
-        if len <= C::BATCH_LEN_MAX {
-            let total = len_ahead + len;
-            // A request without entries is urgent, unless it must stay behind earlier entries.
-            let urgency = if total == 0 { Urgency::Urgent } else { Urgency::Ordinary };
-            let client = self.batch_client(urgency, len_ahead, header.as_ref()).await?;
-            let client = match self.batch_timeout(total) {
-                Some(timeout) => client.timeout(timeout),
-                None => client,
-            };
-
-            match client.call_method::<K>(&body.clone().into()).await {
-                // The node's message limit is below the size of this batch, so stream it.
-                Err(status) if status.code == Code::TooLarge => {}
-                reply => return reply.map(owned),
-            }
-        }
-
-        let client = self.batch_client(Urgency::Ordinary, len_ahead, header.as_ref()).await?;
-        Self::stream::<L, _>(client, &Cbor::new(()), body).await
-    }
-
-    /// Returns the timeout of a batch that has `len` bytes together with the batches ahead of it.
-    /// Returns `None` if the node's default applies.
-    fn batch_timeout(&self, len: usize) -> Option<Duration> {
-        let link_time = TIME_PER_BYTE * u32::try_from(len).unwrap_or(u32::MAX);
-        match &self.sender {
-            // The answer to a heartbeat counts even if a full link delays it.
-            Some(sender) if self.is_for_heartbeats => Some(sender.silence_max()),
-            // The follower answers after its running transaction and the next one.
-            Some(sender) if len > 0 => Some(link_time + 2 * sender.stall_max()),
-            None if len > SHORT_LEN_MAX => Some(link_time),
-            _ => None,
-        }
     }
 
     /// Opens a stream with `request`, sends `data` in chunks, and returns the reply. It has no
@@ -567,18 +330,6 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             call.send(&Raw(chunk)).await?;
         }
     }
-}
-
-/// Returns a field of the `saved` entries that a follower has `ignored`, and that is not harmless.
-fn needed_field<'a, C: RaftGroup>(
-    sender: &dyn Sender<C>,
-    ignored: &'a IgnoredInBatch,
-    saved: &[Bytes],
-) -> Option<&'a str> {
-    ignored.0.iter().find_map(|(position, fields)| match saved.get(*position) {
-        Some(entry) => sender.needed_field(fields, entry),
-        None => Some(fields.name()),
-    })
 }
 
 /// Wraps `status` as `Unreachable`, the only error after which openraft waits before it retries.

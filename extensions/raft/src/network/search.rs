@@ -23,8 +23,9 @@ use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::vote::{RaftLeaderId, RaftVote};
 use openraft::{LogIdOptionExt, RaftLogReader};
 
+use super::append::SHORT_LEN_MAX;
 use super::batch::Batch;
-use super::{Answer, BoxFuture, Peer, SHORT_LEN_MAX, unreachable};
+use super::{Answer, BoxFuture, Peer, unreachable};
 use crate::group::RaftGroup;
 use crate::lock;
 use crate::member::Machine;
