@@ -34,7 +34,7 @@ mod vacancies;
 mod workload;
 
 // The machines are private to their crates, so this program compiles their files.
-#[path = "../../extensions/raft/src/replicated/gate"]
+#[path = "../../extensions/raft/src/replicated/request_queue"]
 #[expect(dead_code, reason = "the model has no probes")]
 mod gate {
     pub(crate) mod backlog;

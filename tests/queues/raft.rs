@@ -10,7 +10,7 @@ use crate::callers::{Model, Queues, Write};
 use crate::disk::Disk;
 use crate::events::{Events, Step};
 use crate::gate::backlog::Start;
-use crate::gate::policy::{Entered, Limit, Policy, Request};
+use crate::gate::policy::{Entered, Limit, Policy, QueuedRequest};
 use crate::workload::{CALLS_MAX, Cluster, Part, SHARD_WRITES_MAX};
 
 pub(crate) struct Raft {
@@ -60,7 +60,7 @@ impl Model for Raft {
         let len = if self.cluster.voters == 1 { 0 } else { client.size as usize };
         match step {
             Step::Call => {
-                self.handle.enter(number, Request { len, timeout: client.timeout }, events);
+                self.handle.enter(number, QueuedRequest { len, timeout: client.timeout }, events);
             }
             Step::Answer => self.handle.end(number, len),
             Step::GiveUp => {
@@ -70,7 +70,7 @@ impl Model for Raft {
             }
             Step::Arrive => {
                 let timeout = (called_at + client.timeout + way).since(now);
-                self.leader.enter(number, Request { len, timeout }, events);
+                self.leader.enter(number, QueuedRequest { len, timeout }, events);
             }
             Step::Cancel => {
                 self.leader.give_up(number, now);
@@ -140,7 +140,7 @@ impl Gate {
         }
     }
 
-    fn enter(&mut self, number: usize, request: Request, events: &mut Events) {
+    fn enter(&mut self, number: usize, request: QueuedRequest, events: &mut Events) {
         let (ticket, entered) = self.policy.enter(request, events.now);
         self.tickets[number] = Some(ticket);
         self.waiting.insert(ticket, number);

@@ -23,17 +23,17 @@ use openraft::raft::TransferLeaderRequest;
 pub(crate) use self::silence::watch_silence;
 use crate::group::RaftGroup;
 use crate::handover;
-use crate::member::{Machine, Member};
+use crate::member::{Fsm, Member};
 use crate::shards::preferred;
 
 /// The time between the first attempts of two voters. Taking turns avoids split votes, and lets the
 /// next voter try if a log is too short to win. The interval doubles with each round, for slow
 /// links.
-const TURN: Duration = Duration::from_millis(5);
+const STAGGER: Duration = Duration::from_millis(5);
 
 /// Starts an early election whenever `events` show that the leader's process has ended. Runs until
 /// the node ends, or a call of openraft fails.
-pub(crate) async fn watch<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, mut events: Watch) {
+pub(crate) async fn watch<C: RaftGroup, M: Fsm<C>>(member: &Member<C, M>, mut events: Watch) {
     while let Some(event) = events.next().await {
         if let Some(gone) = ended_process(&event)
             && replace(member, gone).await.is_err()
@@ -57,7 +57,7 @@ fn ended_process(event: &Event) -> Option<u64> {
 }
 
 /// Ends the lease and starts an early election, if the node `gone` is the current leader.
-async fn replace<C: RaftGroup, M: Machine<C>>(
+async fn replace<C: RaftGroup, M: Fsm<C>>(
     member: &Member<C, M>,
     gone: u64,
 ) -> Result<(), Fatal<C>> {
@@ -80,16 +80,16 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
     let _only_its_target_refuses = raft.handle_transfer_leader(transfer).await?;
 
     let others = voters.iter().copied().filter(|&id| id != before.id);
-    let must_stand = handover::must_stand(member, others).await;
-    let stands = || must_stand || member.may_stand();
+    let must_campaign = handover::must_campaign(member, others).await;
+    let campaigns = || must_campaign || member.may_campaign();
 
     let election_timeout = Duration::from_millis(raft.config().election_timeout_min);
     let until = runtime.now().mono + election_timeout;
-    let mut round = turns(voters.len());
-    runtime.sleep(turns(rank)).await;
+    let mut round = stagger(voters.len());
+    runtime.sleep(stagger(rank)).await;
 
     // The attempts end when the vote changes, because an election has then begun.
-    while stands() && current().vote == before.vote && runtime.now().mono < until {
+    while campaigns() && current().vote == before.vote && runtime.now().mono < until {
         raft.trigger().elect(true).await?;
         runtime.sleep(round).await;
         round *= 2;
@@ -98,7 +98,7 @@ async fn replace<C: RaftGroup, M: Machine<C>>(
 }
 
 /// Returns the voters other than `leader`, in the order of their turns.
-fn candidates<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, leader: u64) -> Vec<u64> {
+fn candidates<C: RaftGroup, M: Fsm<C>>(member: &Member<C, M>, leader: u64) -> Vec<u64> {
     let metrics = member.raft.server_metrics();
     let mut voters =
         preferred(metrics.borrow_watched().membership_config.voter_ids(), member.shard);
@@ -107,6 +107,6 @@ fn candidates<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, leader: u64) -
 }
 
 /// Returns how long it takes until `count` voters have each had their first turn.
-fn turns(count: usize) -> Duration {
-    TURN * u32::try_from(count).unwrap_or(u32::MAX)
+fn stagger(count: usize) -> Duration {
+    STAGGER * u32::try_from(count).unwrap_or(u32::MAX)
 }

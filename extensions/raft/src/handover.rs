@@ -10,8 +10,8 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::vote::{RaftLeaderId, RaftVote};
 
 use crate::group::RaftGroup;
-use crate::member::{Machine, Member};
-use crate::methods::MayStand;
+use crate::member::{Fsm, Member};
+use crate::methods::MayCampaign;
 use crate::shards::preferred;
 
 /// The timeout for asking a voter whether it would take the leadership. Writes go on meanwhile.
@@ -21,7 +21,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Transfers the leadership, and returns when another voter leads or none can. Does nothing unless
 /// this member is the leader.
-pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>) {
+pub(crate) async fn hand_over<C: RaftGroup, M: Fsm<C>>(member: &Member<C, M>) {
     let raft = &member.raft;
     if member.shard.is_some() {
         // The leadership of a shard may be on its way to this member just now.
@@ -64,12 +64,13 @@ pub(crate) async fn hand_over<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>
 
 /// Returns whether a member whose node leaves should still be elected, because none of the `others`
 /// would lead.
-pub(crate) async fn must_stand<C: RaftGroup, M: Machine<C>>(
+pub(crate) async fn must_campaign<C: RaftGroup, M: Fsm<C>>(
     member: &Member<C, M>,
     others: impl Iterator<Item = u64>,
 ) -> bool {
-    let has_reached_floor = member.raft.data_metrics().borrow_watched().last_log >= member.floor;
-    if !has_reached_floor || !is_last_resort(member, &[]) {
+    let has_reached_watermark =
+        member.raft.data_metrics().borrow_watched().last_log >= member.watermark;
+    if !has_reached_watermark || !is_last_resort(member, &[]) {
         return false;
     }
 
@@ -81,7 +82,7 @@ pub(crate) async fn must_stand<C: RaftGroup, M: Machine<C>>(
 /// Returns whether a member should lead although its node leaves. It should if no other voter can
 /// be elected, as when all leave, because their last writes would otherwise find no leader. The
 /// `undecided` voters have not said that they would not lead.
-fn is_last_resort<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, undecided: &[u64]) -> bool {
+fn is_last_resort<C: RaftGroup, M: Fsm<C>>(member: &Member<C, M>, undecided: &[u64]) -> bool {
     let Some(node) = member.node.upgrade() else { return false };
     let view = node.members();
     let might_be_replaced = undecided.iter().any(|&id| view.get(id.into()).is_some());
@@ -101,19 +102,19 @@ fn is_hand_over_complete<C: RaftGroup>(before: &RaftMetrics<C>, now: &RaftMetric
 }
 
 /// Transfers the leadership to `target`, and waits until this member no longer leads. If no
-/// election begins within an election timeout, openraft stands again by itself.
+/// election begins within an election timeout, openraft campaigns again by itself.
 #[cfg(feature = "redb")]
-pub(crate) async fn transfer<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, target: u64) {
+pub(crate) async fn transfer<C: RaftGroup, M: Fsm<C>>(member: &Member<C, M>, target: u64) {
     let before = member.raft.server_metrics().borrow_watched().clone();
     if before.state.is_leader() && member.raft.trigger().transfer_leader(target).await.is_ok() {
         member.roles.clone().deposed(&before.vote).await;
     }
 }
 
-/// Tells a successor to start an election at once. It is for a leader whose openraft has failed,
-/// and so cannot transfer the leadership itself.
+/// Tells a successor to start an election at once, as Raft's TimeoutNow does. It is for a leader
+/// whose openraft has failed, and so cannot transfer the leadership itself.
 #[cfg(feature = "redb")]
-pub(crate) async fn abdicate<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>) {
+pub(crate) async fn send_timeout_now<C: RaftGroup, M: Fsm<C>>(member: &Member<C, M>) {
     let last = member.raft.metrics().borrow_watched().clone();
     if last.current_leader != Some(last.id) {
         return;
@@ -142,18 +143,15 @@ fn successors<C: RaftGroup>(leader: &RaftMetrics<C>, shard: Option<u64>) -> Vec<
 }
 
 /// Returns whether the voter `id` says that it would take the leadership: it runs, has reached its
-/// floor, and is not leaving.
+/// vote watermark, and is not leaving.
 #[cfg(feature = "redb")]
-pub(crate) async fn would_lead<C: RaftGroup, M: Machine<C>>(
-    member: &Member<C, M>,
-    id: u64,
-) -> bool {
+pub(crate) async fn would_lead<C: RaftGroup, M: Fsm<C>>(member: &Member<C, M>, id: u64) -> bool {
     ask_to_lead(member, id).await == Some(true)
 }
 
 /// Asks the voter `id` whether it would take the leadership. Returns `None` without an answer.
-async fn ask_to_lead<C: RaftGroup, M: Machine<C>>(member: &Member<C, M>, id: u64) -> Option<bool> {
+async fn ask_to_lead<C: RaftGroup, M: Fsm<C>>(member: &Member<C, M>, id: u64) -> Option<bool> {
     let client = member.client(id)?.urgent().timeout(ASK_TIMEOUT);
-    let answer = client.call_method::<MayStand>(&Cbor::new(())).await;
-    answer.ok().map(|may_stand| *may_stand)
+    let answer = client.call_method::<MayCampaign>(&Cbor::new(())).await;
+    answer.ok().map(|may_campaign| *may_campaign)
 }

@@ -14,35 +14,32 @@ use openraft::type_config::alias::LogIdOf;
 use openraft::{Config, ConfigError, Raft};
 
 use crate::group::RaftGroup;
-use crate::network::{Network, Search, Sender};
+use crate::network::{LogEndSearch, Network, ReplicaHooks};
 use crate::roles::Roles;
-use crate::shards::{Callee, ServiceNames};
+use crate::shards::{MemberClient, ServiceNames};
 use crate::transfer::SnapshotData;
 use crate::{failover, handover};
 
-/// A state machine whose snapshots can be sent.
-pub(crate) trait Machine<C: RaftGroup>:
-    RaftStateMachine<C, SnapshotData: SnapshotData>
-{
-}
+/// A finite state machine, as openraft runs it, whose snapshots can be sent.
+pub(crate) trait Fsm<C: RaftGroup>: RaftStateMachine<C, SnapshotData: SnapshotData> {}
 
-impl<C: RaftGroup, M: RaftStateMachine<C, SnapshotData: SnapshotData>> Machine<C> for M {}
+impl<C: RaftGroup, M: RaftStateMachine<C, SnapshotData: SnapshotData>> Fsm<C> for M {}
 
 /// This node's member of the group `C`. It is also the service that the other members call.
-pub(crate) struct Member<C: RaftGroup, M: Machine<C>> {
+pub(crate) struct Member<C: RaftGroup, M: Fsm<C>> {
     pub(crate) raft: Raft<C, M>,
     pub(crate) roles: Roles<C>,
     pub(crate) node: WeakNode,
     pub(crate) names: ServiceNames,
     /// The number of the group, if it has one.
     pub(crate) shard: Option<u64>,
-    /// The id of the last entry that this member may have held before it lost its log. The member
-    /// votes for no candidate whose log ends earlier, and starts no election until its own log
-    /// reaches this entry.
-    pub(crate) floor: Option<LogIdOf<C>>,
+    /// The *vote watermark*: the id of the last entry that this member may have held before it lost
+    /// its log. The member votes for no candidate whose log ends earlier, and starts no election
+    /// until its own log reaches this entry.
+    pub(crate) watermark: Option<LogIdOf<C>>,
     /// Whether its user may read by the leader's lease, which `Replicated` never does.
     pub(crate) may_read_by_lease: bool,
-    may_stand: AtomicBool,
+    may_campaign: AtomicBool,
 }
 
 /// Fills in the settings that the user has left open, and checks all of them.
@@ -53,7 +50,7 @@ pub(crate) fn complete(mut config: Config) -> Result<Config, ConfigError> {
     config.validate()
 }
 
-impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
+impl<C: RaftGroup, M: Fsm<C>> Member<C, M> {
     /// Starts openraft and the member's tasks, which end when openraft does. The caller must add
     /// the member's service to the node.
     pub(crate) async fn start(
@@ -62,49 +59,50 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         mut config: Config,
         mut log: impl RaftLogStorage<C>,
         machine: M,
-        floor: Option<LogIdOf<C>>,
-        sender: Option<Arc<dyn Sender<C>>>,
+        watermark: Option<LogIdOf<C>>,
+        hooks: Option<Arc<dyn ReplicaHooks<C>>>,
     ) -> Result<Arc<Self>, RaftError<C, ConfigError>> {
-        // A member with a floor starts no election until its log has reached that floor.
-        let stands_later = config.enable_elect && floor.is_some();
-        if stands_later {
+        // A member with a vote watermark starts no election until its log has reached it.
+        let campaigns_later = config.enable_elect && watermark.is_some();
+        if campaigns_later {
             config.enable_elect = false;
         }
-        let may_stand = AtomicBool::new(config.enable_elect);
+        let may_campaign = AtomicBool::new(config.enable_elect);
 
-        let shard = sender.as_ref().and_then(|sender| sender.shard());
-        let may_read_by_lease = sender.is_none();
+        let shard = hooks.as_ref().and_then(|hooks| hooks.shard());
+        let may_read_by_lease = hooks.is_none();
         let runtime = node.runtime();
         let (publisher, roles) = Roles::new();
         let reader = runtime.scope(log.get_log_reader()).await;
-        let search = Search::new(reader, config.max_payload_entries);
-        let network = Network::<C, M>::new(node.clone(), names, sender, roles.clone(), search);
+        let search = LogEndSearch::new(reader, config.max_payload_entries);
+        let network = Network::<C, M>::new(node.clone(), names, hooks, roles.clone(), search);
         let raft = Raft::new(runtime.id().get(), Arc::new(config), network, log, machine);
         let raft = runtime.scope(raft).await?;
         runtime.spawn(publisher.run(raft.server_metrics()));
 
-        let member = Self { raft, roles, node, names, shard, floor, may_read_by_lease, may_stand };
+        let member =
+            Self { raft, roles, node, names, shard, watermark, may_read_by_lease, may_campaign };
         let member = Arc::new(member);
         if let Some(node) = member.node.upgrade() {
-            member.spawn_tasks(&node, stands_later);
+            member.spawn_tasks(&node, campaigns_later);
         }
         Ok(member)
     }
 
     /// Returns a client for the group's member on the node `id`, unless this node has ended.
-    pub(crate) fn client(&self, id: u64) -> Option<Callee> {
-        self.node.upgrade().map(|node| Callee::new(node.client(id), self.names, self.shard))
+    pub(crate) fn client(&self, id: u64) -> Option<MemberClient> {
+        self.node.upgrade().map(|node| MemberClient::new(node.client(id), self.names, self.shard))
     }
 
     /// Returns whether this member may start an election.
-    pub(crate) fn may_stand(&self) -> bool {
-        self.may_stand.load(Ordering::SeqCst)
+    pub(crate) fn may_campaign(&self) -> bool {
+        self.may_campaign.load(Ordering::SeqCst)
     }
 
     /// Stops this member from starting elections, and transfers the leadership if the member has
     /// it.
-    pub(crate) async fn withdraw(&self) {
-        self.set_may_stand(false);
+    pub(crate) async fn step_down(&self) {
+        self.set_may_campaign(false);
         handover::hand_over(self).await;
     }
 
@@ -114,7 +112,7 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
         while roles.changed().await {}
     }
 
-    fn spawn_tasks(self: &Arc<Self>, node: &Node, stands_later: bool) {
+    fn spawn_tasks(self: &Arc<Self>, node: &Node, campaigns_later: bool) {
         if C::ELECTS_EARLY {
             let member = self.clone();
             let events = node.watch();
@@ -125,32 +123,32 @@ impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
             Ok(guard) => {
                 let member = self.clone();
                 node.spawn(async move {
-                    or(member.ended(), member.stand_until_leave(guard, stands_later)).await;
+                    or(member.ended(), member.campaign_until_leave(guard, campaigns_later)).await;
                 });
             }
-            Err(_is_leaving) => self.set_may_stand(false),
+            Err(_is_leaving) => self.set_may_campaign(false),
         }
     }
 
-    /// Withdraws the member when its node leaves. Until then, a member that `stands_later` may
-    /// start elections as soon as its log reaches its floor.
-    async fn stand_until_leave(&self, guard: LeaveGuard, stands_later: bool) {
-        let stand = async {
-            if stands_later {
+    /// Makes the member step down when its node leaves. Until then, a member that `campaigns_later`
+    /// may start elections as soon as its log reaches its vote watermark.
+    async fn campaign_until_leave(&self, guard: LeaveGuard, campaigns_later: bool) {
+        let campaign = async {
+            if campaigns_later {
                 let mut metrics = self.raft.data_metrics();
-                if metrics.wait_until(|metrics| metrics.last_log >= self.floor).await.is_ok() {
-                    self.set_may_stand(true);
+                if metrics.wait_until(|metrics| metrics.last_log >= self.watermark).await.is_ok() {
+                    self.set_may_campaign(true);
                 }
             }
             pending::<()>().await;
         };
 
-        or(guard.leaving(), stand).await;
-        self.withdraw().await;
+        or(guard.leaving(), campaign).await;
+        self.step_down().await;
     }
 
-    fn set_may_stand(&self, may_stand: bool) {
-        self.may_stand.store(may_stand, Ordering::SeqCst);
-        self.raft.runtime_config().elect(may_stand);
+    fn set_may_campaign(&self, may_campaign: bool) {
+        self.may_campaign.store(may_campaign, Ordering::SeqCst);
+        self.raft.runtime_config().elect(may_campaign);
     }
 }

@@ -14,7 +14,7 @@ use crate::group::RaftGroup;
 pub(crate) struct VoteRequest<C: RaftGroup> {
     vote: VoteOf<C>,
     pub(crate) last_log_id: Option<LogIdOf<C>>,
-    /// Whether the leader of the previous term has told the candidate to stand.
+    /// Whether the leader of the previous term has told the candidate to campaign.
     leadership_transfer: bool,
 }
 

@@ -98,9 +98,9 @@ impl IgnoredInBatch {
 }
 
 /// Asks a voter whether it would take the leadership over.
-pub(crate) struct MayStand;
+pub(crate) struct MayCampaign;
 
-impl Method for MayStand {
+impl Method for MayCampaign {
     type Request = Cbor<()>;
     type Reply = Cbor<bool>;
     const NAME: &'static str = "may stand";

@@ -31,20 +31,20 @@ use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::batch::Batch;
+use self::batch::AppendBatch;
 #[cfg(feature = "redb")]
 pub(crate) use self::batch::first_batch;
-pub(crate) use self::hooks::Sender;
+pub(crate) use self::hooks::ReplicaHooks;
 use self::pipeline::Pipeline;
-pub(crate) use self::search::{LogEnd, Search};
-pub(crate) use self::window::Borrowed;
-use self::window::Window;
+pub(crate) use self::search::{LogEnd, LogEndSearch};
+pub(crate) use self::window::InflightBudget;
+use self::window::InflightWindow;
 use crate::group::RaftGroup;
-use crate::member::Machine;
+use crate::member::Fsm;
 use crate::methods::{Install, PreVote, Transfer, Vote};
 use crate::roles::Roles;
 use crate::service::owned;
-use crate::shards::{Callee, ServiceNames};
+use crate::shards::{MemberClient, ServiceNames};
 use crate::transfer::SnapshotData;
 
 /// The key of the empty header of a batch that may overtake an earlier one. The follower then waits
@@ -69,9 +69,9 @@ pub(crate) type Header = (&'static str, Vec<u8>);
 pub(crate) struct Network<C: RaftGroup, M> {
     node: WeakNode,
     names: ServiceNames,
-    sender: Option<Arc<dyn Sender<C>>>,
+    hooks: Option<Arc<dyn ReplicaHooks<C>>>,
     roles: Roles<C>,
-    search: Arc<Search<C>>,
+    search: Arc<LogEndSearch<C>>,
     machine: PhantomData<fn(M)>,
 }
 
@@ -79,26 +79,26 @@ impl<C: RaftGroup, M> Network<C, M> {
     pub(crate) fn new(
         node: WeakNode,
         names: ServiceNames,
-        sender: Option<Arc<dyn Sender<C>>>,
+        hooks: Option<Arc<dyn ReplicaHooks<C>>>,
         roles: Roles<C>,
-        search: Search<C>,
+        search: LogEndSearch<C>,
     ) -> Self {
-        Self { node, names, sender, roles, search: Arc::new(search), machine: PhantomData }
+        Self { node, names, hooks, roles, search: Arc::new(search), machine: PhantomData }
     }
 }
 
-impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
+impl<C: RaftGroup, M: Fsm<C>> RaftNetworkFactory<C> for Network<C, M> {
     type Network = Peer<C, M>;
 
     async fn new_client(&mut self, target: u64, _: &C::Node) -> Peer<C, M> {
-        let shard = self.sender.as_ref().and_then(|sender| sender.shard());
-        let client =
-            self.node.upgrade().map(|node| Callee::new(node.client(target), self.names, shard));
+        let shard = self.hooks.as_ref().and_then(|hooks| hooks.shard());
+        let node = self.node.upgrade();
+        let client = node.map(|node| MemberClient::new(node.client(target), self.names, shard));
 
         Peer {
             id: target,
             client,
-            sender: self.sender.clone(),
+            hooks: self.hooks.clone(),
             roles: self.roles.clone(),
             search: Arc::downgrade(&self.search),
             runtime: self.node.runtime(),
@@ -115,21 +115,21 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkFactory<C> for Network<C, M> {
 }
 
 /// The connection to one other member.
-pub(crate) struct Peer<C: RaftGroup, M: Machine<C>> {
+pub(crate) struct Peer<C: RaftGroup, M: Fsm<C>> {
     id: u64,
     /// The client for that member, or `None` if this node has ended.
-    client: Option<Callee>,
-    sender: Option<Arc<dyn Sender<C>>>,
+    client: Option<MemberClient>,
+    hooks: Option<Arc<dyn ReplicaHooks<C>>>,
     roles: Roles<C>,
     /// Weak, because a call that outlasts openraft must not keep the log open.
-    search: Weak<Search<C>>,
+    search: Weak<LogEndSearch<C>>,
     runtime: NodeRuntime,
     /// Whether openraft sends only heartbeats through it, from a task of their own.
     is_for_heartbeats: bool,
     /// Whether that member has answered the first entries.
     has_searched: bool,
     /// The window of a [`Pipeline`] that has ended without a failure, for the next one.
-    kept_window: Mutex<Option<Window>>,
+    kept_window: Mutex<Option<InflightWindow>>,
     machine: PhantomData<fn(M)>,
 }
 
@@ -140,7 +140,7 @@ enum Urgency {
     Ordinary,
 }
 
-impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
+impl<C: RaftGroup, M: Fsm<C>> RaftNetworkV2<C> for Peer<C, M> {
     type SnapshotData = M::SnapshotData;
 
     /// Applies openraft's timeout only to a heartbeat, so that the next one can be sent. It is one
@@ -154,7 +154,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
         let last = request.last_log_id();
         let encoded = self.encoded(&request.entries).await.map_err(unreachable)?;
 
-        let append = self.append_all(Batch { request, encoded }, 0);
+        let append = self.append_all(AppendBatch { request, encoded }, 0);
         let reply = if self.is_for_heartbeats {
             let in_time = self.runtime.timeout(option.hard_ttl(), append).await;
             in_time.map_err(|elapsed| Unreachable::new(&elapsed))?
@@ -226,7 +226,7 @@ impl<C: RaftGroup, M: Machine<C>> RaftNetworkV2<C> for Peer<C, M> {
     }
 }
 
-impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
+impl<C: RaftGroup, M: Fsm<C>> Peer<C, M> {
     /// Sends `requests`, and returns their answers in order. Only a replica of `Replicated` can
     /// tell when its log grows, and so has several requests in flight.
     fn answers(
@@ -241,12 +241,12 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             });
         }
 
-        match self.sender.clone() {
-            Some(sender) if self.is_for_heartbeats => {
-                let heartbeats = self.heartbeats(sender, requests, option.hard_ttl());
+        match self.hooks.clone() {
+            Some(hooks) if self.is_for_heartbeats => {
+                let heartbeats = self.heartbeats(hooks, requests, option.hard_ttl());
                 Box::pin(ready(Ok(heartbeats)))
             }
-            Some(sender) => Box::pin(ready(Ok(Pipeline::start(self, sender, requests)))),
+            Some(hooks) => Box::pin(ready(Ok(Pipeline::start(self, hooks, requests)))),
             None => stream_append_sequential(self, requests, option),
         }
     }
@@ -269,27 +269,27 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
 
     fn heartbeats(
         &self,
-        sender: Arc<dyn Sender<C>>,
+        hooks: Arc<dyn ReplicaHooks<C>>,
         requests: BoxStream<'static, AppendEntriesRequest<C>>,
         interval: Duration,
     ) -> BoxStream<'_, Answer<C>> {
         Box::pin(requests.then(move |request| {
-            let sender = sender.clone();
-            async move { heartbeat::send(self, &*sender, request, interval).await }
+            let hooks = hooks.clone();
+            async move { heartbeat::send(self, &*hooks, request, interval).await }
         }))
     }
 
     /// Returns a client with the headers for one call. Heartbeats and votes are urgent. Entries
     /// have a long timeout, and so do not compete with ordinary calls either.
-    async fn client(&self, urgency: Urgency) -> Result<Callee, Status> {
+    async fn client(&self, urgency: Urgency) -> Result<MemberClient, Status> {
         let ended = || Status::unsent(Code::Unavailable, "this node has ended");
         let mut client = self.client.clone().ok_or_else(ended)?;
         if urgency == Urgency::Urgent {
             client = client.urgent();
         }
 
-        if let Some(sender) = &self.sender {
-            for (key, value) in sender.headers().await.map_err(unsent)? {
+        if let Some(hooks) = &self.hooks {
+            for (key, value) in hooks.headers().await.map_err(unsent)? {
                 client = client.header(key, &value)?;
             }
         }
@@ -310,7 +310,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     /// Opens a stream with `request`, sends `data` in chunks, and returns the reply. It has no
     /// timeout, because none fits every length: the call ends when the peer or the connection does.
     async fn stream<K, R>(
-        client: Callee,
+        client: MemberClient,
         request: &K::Request,
         mut data: impl SnapshotData,
     ) -> Result<R, Status>

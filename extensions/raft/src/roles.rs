@@ -20,12 +20,12 @@ type Role<C> = Option<RaftServerMetrics<C>>;
 pub(crate) struct Roles<C: RaftGroup>(Receiver<Role<C>>);
 
 /// The writing end of [`Roles`].
-pub(crate) struct Publisher<C: RaftGroup>(Sender<Role<C>>);
+pub(crate) struct RolePublisher<C: RaftGroup>(Sender<Role<C>>);
 
 impl<C: RaftGroup> Roles<C> {
-    pub(crate) fn new() -> (Publisher<C>, Self) {
+    pub(crate) fn new() -> (RolePublisher<C>, Self) {
         let (sender, receiver) = Watch::channel(None);
-        (Publisher(sender), Self(receiver))
+        (RolePublisher(sender), Self(receiver))
     }
 
     /// Waits for the next change. Returns `false` if openraft has ended instead.
@@ -49,7 +49,7 @@ impl<C: RaftGroup> Roles<C> {
     }
 }
 
-impl<C: RaftGroup> Publisher<C> {
+impl<C: RaftGroup> RolePublisher<C> {
     /// Publishes each new role in `metrics`, until openraft ends.
     pub(crate) async fn run(self, mut metrics: WatchReceiverOf<C, RaftServerMetrics<C>>) {
         loop {

@@ -26,18 +26,18 @@ use openraft::vote::RaftVote;
 use openraft::{LogIdOptionExt, RaftState};
 
 use crate::group::RaftGroup;
-use crate::member::{Machine, Member};
+use crate::member::{Fsm, Member};
 use crate::messages::{AppendEntriesResponse, VoteRequest};
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, Install, MayStand, PreVote,
-    Transfer, Vote,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, Install, MayCampaign,
+    PreVote, Transfer, Vote,
 };
 use crate::verbatim;
 
 /// The steps of the [`handlers`] in which a replica differs from a plain [`Member`]. The defaults
 /// are those of the plain member.
 pub(crate) trait RaftService<C: RaftGroup> {
-    type Machine: Machine<C>;
+    type Machine: Fsm<C>;
 
     /// Returns the running member, or an error that says why there is none yet.
     fn member(&self) -> Result<&Member<C, Self::Machine>, Status>;
@@ -50,7 +50,7 @@ pub(crate) trait RaftService<C: RaftGroup> {
     /// Fails unless the member runs, and the caller may send it entries or a snapshot.
     fn check_leader(&self, cx: &Context) -> Result<(), Status> {
         self.member()?;
-        admit(cx)
+        check_caller(cx)
     }
 
     /// Returns the counter that shows the progress of a stream, if there is one.
@@ -96,7 +96,7 @@ pub(crate) trait RaftService<C: RaftGroup> {
     }
 }
 
-impl<C: RaftGroup, M: Machine<C>> RaftService<C> for Member<C, M> {
+impl<C: RaftGroup, M: Fsm<C>> RaftService<C> for Member<C, M> {
     type Machine = M;
 
     fn member(&self) -> Result<&Self, Status> {
@@ -104,35 +104,35 @@ impl<C: RaftGroup, M: Machine<C>> RaftService<C> for Member<C, M> {
     }
 }
 
-impl<C: RaftGroup, M: Machine<C>> Service for Member<C, M> {
+impl<C: RaftGroup, M: Fsm<C>> Service for Member<C, M> {
     const NAME: &'static str = C::SERVICE;
 
     fn methods(methods: &mut Methods<Self>) {
         methods.add::<Append<C>>().add::<Vote<C>>().add::<PreVote<C>>().add::<Transfer<C>>();
-        methods.add::<MayStand>().add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
+        methods.add::<MayCampaign>().add_stream::<AppendLarge<C>>().add_stream::<Install<C>>();
         methods.add::<AppendVerbatim<C>>().add_stream::<AppendVerbatimLarge<C>>();
     }
 }
 
-impl<C: RaftGroup, M: Machine<C>> Member<C, M> {
+impl<C: RaftGroup, M: Fsm<C>> Member<C, M> {
     /// Returns whether this member would take the leadership over.
     fn would_lead(&self) -> bool {
         let id = self.node.runtime().id().get();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let votes = metrics.membership_config.voter_ids().any(|voter| voter == id);
-        self.may_stand() && votes && metrics.running_state.is_ok()
+        self.may_campaign() && votes && metrics.running_state.is_ok()
     }
 
     /// Returns openraft's form of `request`, unless its caller is refused or the candidate's log
-    /// ends below the floor.
-    async fn admit_candidate(
+    /// ends below the vote watermark.
+    async fn check_candidate(
         &self,
         cx: &Context,
         request: VoteRequest<C>,
     ) -> Result<openraft::raft::VoteRequest<C>, Status> {
-        admit(cx)?;
-        if request.last_log_id < self.floor {
+        check_caller(cx)?;
+        if request.last_log_id < self.watermark {
             return Err(failed("the candidate lacks entries that this member may have lost"));
         }
 
@@ -224,7 +224,7 @@ fn first_superseded<C: RaftGroup>(state: &RaftState<C>, end: &LogIdOf<C>) -> Opt
 }
 
 /// Refuses a caller that cannot take part in a group: a guest, or a node that has left.
-pub(crate) fn admit(cx: &Context) -> Result<(), Status> {
+pub(crate) fn check_caller(cx: &Context) -> Result<(), Status> {
     // A guest chooses its own id, so it could pose as a voter.
     if cx.caller().is_guest {
         return Err(Status::new(Code::AppError, "a guest cannot take part in a Raft group"));

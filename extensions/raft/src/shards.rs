@@ -1,4 +1,4 @@
-//! [`Callee`], which calls a member of a group with or without a number.
+//! [`MemberClient`], which calls a member of a group with or without a number.
 //!
 //! A connection can name only about a thousand methods, so all numbered groups of a type share one
 //! service, and a header names the shard. The unnumbered group has a service of its own.
@@ -84,13 +84,13 @@ impl<K: Streaming> StreamHandler<K> for AnyService {
 
 /// A client for the member of one group on one node.
 #[derive(Clone)]
-pub(crate) struct Callee {
+pub(crate) struct MemberClient {
     client: Client<AnyService>,
     service: &'static str,
     shard: Option<u64>,
 }
 
-impl Callee {
+impl MemberClient {
     pub(crate) fn new(client: Client<AnyService>, names: ServiceNames, shard: Option<u64>) -> Self {
         let service = if shard.is_some() { names.shards } else { names.unnumbered };
         Self { client, service, shard }.with_shard_header()

@@ -3,7 +3,7 @@
 //! that only a later version of it knows.
 //!
 //! The body is a sequence of parts, each after its length as a little-endian `u64`. The first part
-//! is a [`Head`] in CBOR, and every further part is one entry.
+//! is a [`BatchHead`] in CBOR, and every further part is one entry.
 
 use chinwag::Bytes;
 use chinwag::codec::{CborCodec, CodecError};
@@ -16,7 +16,7 @@ use crate::group::RaftGroup;
 
 /// The leader's vote, and the ids of the entry before the batch, of the last entry in the batch,
 /// and of the last committed entry.
-type Head<C> = (VoteOf<C>, Option<LogIdOf<C>>, Option<LogIdOf<C>>, Option<LogIdOf<C>>);
+type BatchHead<C> = (VoteOf<C>, Option<LogIdOf<C>>, Option<LogIdOf<C>>, Option<LogIdOf<C>>);
 
 /// Returns the body for `request`, whose entries the leader has saved as `saved`.
 pub(crate) fn pack<C: RaftGroup>(
@@ -25,7 +25,7 @@ pub(crate) fn pack<C: RaftGroup>(
 ) -> Result<Bytes, CodecError> {
     let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
     let last = entries.last().map(RaftEntry::log_id);
-    let head: Head<C> = (vote.clone(), prev_log_id.clone(), last, leader_commit.clone());
+    let head: BatchHead<C> = (vote.clone(), prev_log_id.clone(), last, leader_commit.clone());
     let head = Bytes::from(CborCodec::encode(&head)?);
 
     let mut body = Vec::new();
@@ -42,7 +42,7 @@ pub(crate) fn unpack<C: RaftGroup>(
     mut body: &[u8],
     mut decode: impl FnMut(Bytes) -> Result<C::Entry, CodecError>,
 ) -> Result<(AppendEntriesRequest<C>, Vec<Bytes>), CodecError> {
-    let (vote, prev_log_id, last, leader_commit): Head<C> =
+    let (vote, prev_log_id, last, leader_commit): BatchHead<C> =
         CborCodec::decode(take_part(&mut body)?)?;
 
     let mut entries = Vec::<C::Entry>::new();

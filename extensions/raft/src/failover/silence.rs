@@ -1,7 +1,7 @@
 //! The election after a leader has fallen silent.
 //!
-//! openraft stands after the lease and a random election timeout. Shortening either would also
-//! shorten the round trip that writes and votes allow, so this timer stands in its place. If its
+//! openraft campaigns after the lease and a random election timeout. Shortening either would also
+//! shorten the round trip that writes and votes allow, so this timer replaces openraft's. If its
 //! one attempt fails, openraft repeats it.
 
 use std::future::pending;
@@ -11,41 +11,41 @@ use chinwag::protocol::time::Instant;
 use openraft::RaftState;
 use openraft::vote::{RaftLeaderId, RaftVote};
 
-use super::{candidates, turns};
+use super::{candidates, stagger};
 use crate::OnNode;
 use crate::group::RaftGroup;
-use crate::member::{Machine, Member};
+use crate::member::{Fsm, Member};
 use crate::runtime::grid;
 
-/// Asks for pre-votes whenever the leader has been silent for `stand_after`, if that is set. It
+/// Asks for pre-votes whenever the leader has been silent for `campaign_after`, if that is set. It
 /// must be longer than the lease.
-pub(crate) async fn watch_silence<C: RaftGroup<AsyncRuntime = OnNode>, M: Machine<C>>(
+pub(crate) async fn watch_silence<C: RaftGroup<AsyncRuntime = OnNode>, M: Fsm<C>>(
     member: &Member<C, M>,
-    stand_after: Option<Duration>,
+    campaign_after: Option<Duration>,
 ) -> ! {
-    let Some(stand_after) = stand_after else { pending().await };
+    let Some(campaign_after) = campaign_after else { pending().await };
     let runtime = member.node.runtime();
-    let mut stood_for = None;
+    let mut campaigned_for = None;
 
     loop {
-        let due = own_turn(member, stand_after).await;
+        let due = campaign_time(member, campaign_after).await;
         match due {
             Some(due) if runtime.now().mono < due => runtime.sleep_until(due).await,
-            Some(_) if due != stood_for && member.may_stand() => {
-                stood_for = due;
+            Some(_) if due != campaigned_for && member.may_campaign() => {
+                campaigned_for = due;
                 let _may_have_ended = member.raft.trigger().elect(true).await;
             }
             // No silence that begins from now on is over sooner.
-            _ => grid::sleep(&runtime, stand_after).await,
+            _ => grid::sleep(&runtime, campaign_after).await,
         }
     }
 }
 
-/// Returns the time at which this member stands if the leader stays silent. Returns `None` unless
-/// it is a voter that has heard its present leader.
-async fn own_turn<C: RaftGroup<AsyncRuntime = OnNode>, M: Machine<C>>(
+/// Returns the time at which this member campaigns if the leader stays silent. Returns `None`
+/// unless it is a voter that has heard its present leader.
+async fn campaign_time<C: RaftGroup<AsyncRuntime = OnNode>, M: Fsm<C>>(
     member: &Member<C, M>,
-    stand_after: Duration,
+    campaign_after: Duration,
 ) -> Option<Instant> {
     // The metrics would not show a vote for another candidate until it is synced.
     let contact = |state: &RaftState<C>| {
@@ -56,5 +56,5 @@ async fn own_turn<C: RaftGroup<AsyncRuntime = OnNode>, M: Machine<C>>(
 
     let runtime = member.node.runtime();
     let rank = candidates(member, leader).iter().position(|&id| id == runtime.id().get())?;
-    Some(heard_at.on(&runtime) + stand_after + turns(rank))
+    Some(heard_at.on(&runtime) + campaign_after + stagger(rank))
 }

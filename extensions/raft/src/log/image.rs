@@ -6,17 +6,17 @@ use chinwag::Bytes;
 use chinwag_journal::{Memory, initialize};
 
 use super::executor::Executor;
-use super::tables::{self, Mark, StoredSnapshot};
+use super::tables::{self, Metadata, StoredSnapshot};
 use super::{LogError, LogFault, RedbLog};
 
 impl RedbLog {
     /// Returns the file that [`Files::create_backup`](super::Files::create_backup) would write.
     pub(crate) async fn image(
         &self,
-        marks: Vec<(Mark, Bytes)>,
+        metadata: Metadata,
         snapshot: StoredSnapshot,
     ) -> Result<Bytes, LogError> {
-        let changes = tables::initial(marks, &snapshot);
+        let changes = tables::initial(metadata, &snapshot);
 
         let build = move || {
             let memory = Memory::default();

@@ -43,13 +43,13 @@ pub(crate) use self::offline::Files;
 use self::open_log::OpenLog;
 use self::originals::Originals;
 pub(crate) use self::storage::EntryLog;
-use self::tables::{Change, Database, Slot};
-pub(crate) use self::tables::{Mark, StoredSnapshot};
+use self::tables::{Change, Database, SnapshotSlot};
+pub(crate) use self::tables::{MetadataKey, StoredSnapshot};
 use crate::network::SyncFuture;
 
-/// The bytes in each half of a new file's journal. They are few, because each of hundreds of shards
-/// takes them twice on the disk, and up to twice in memory.
-const HALF_LEN: u32 = 256 << 10;
+/// The bytes in each segment of a new file's journal. They are few, because each of hundreds of
+/// shards takes them twice on the disk, and up to twice in memory.
+const SEGMENT_LEN: u32 = 256 << 10;
 
 /// A Raft log in one file, by redb, an embedded database: feature `redb`.
 ///
@@ -93,7 +93,7 @@ impl RedbLog {
             }
 
             let open = move || {
-                let head = Head::random(HALF_LEN);
+                let head = Head::random(SEGMENT_LEN);
                 let database = tables::open(&RealDisk, &path, head, tables::LAYOUT);
                 Self::new(database, path, Executor::Pool)
             };
@@ -136,7 +136,7 @@ impl RedbLog {
 
     /// Returns the error with which every call fails, if the log has failed or is closed.
     pub(crate) fn failure(&self) -> Option<LogError> {
-        self.inner.mark(Mark::Vote).err()
+        self.inner.metadata(MetadataKey::Vote).err()
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -159,40 +159,40 @@ impl RedbLog {
         self.inner.sync_time()
     }
 
-    pub(crate) fn mark<T: Serialize + DeserializeOwned>(
+    pub(crate) fn metadata<T: Serialize + DeserializeOwned>(
         &self,
-        mark: Mark,
+        key: MetadataKey,
     ) -> io::Result<Option<T>> {
-        self.inner.mark(mark)?.map(decode).transpose()
+        self.inner.metadata(key)?.map(decode).transpose()
     }
 
-    /// Saves `value` as the mark, and waits until it is on the disk.
-    pub(crate) async fn save_mark<T: Serialize + DeserializeOwned>(
+    /// Saves `value` under `key`, and waits until it is on the disk.
+    pub(crate) async fn save_metadata<T: Serialize + DeserializeOwned>(
         &self,
-        mark: Mark,
+        key: MetadataKey,
         value: T,
     ) -> io::Result<()> {
-        let change = Change::Mark(mark, encode(&value)?);
+        let change = Change::Metadata(key, encode(&value)?);
         Ok(self.inner.write(change).await?)
     }
 
-    /// Queues `value` as the mark. If saving it fails, so do all later calls.
-    pub(crate) fn save_mark_later<T: Serialize + DeserializeOwned>(
+    /// Queues `value` under `key`. If saving it fails, so do all later calls.
+    pub(crate) fn save_metadata_later<T: Serialize + DeserializeOwned>(
         &self,
-        mark: Mark,
+        key: MetadataKey,
         value: &T,
     ) -> io::Result<()> {
-        Ok(self.inner.write_later(Change::Mark(mark, encode(value)?))?)
+        Ok(self.inner.write_later(Change::Metadata(key, encode(value)?))?)
     }
 
     pub(crate) async fn snapshot(&self) -> io::Result<Option<StoredSnapshot>> {
-        Ok(self.inner.read(0..0, |reader| reader.copy(Slot::Snapshot)).await?)
+        Ok(self.inner.read(0..0, |reader| reader.copy(SnapshotSlot::Snapshot)).await?)
     }
 
     /// Replaces the saved snapshot, unless the saved one covers at least as many entries. Returns
     /// whether it was replaced.
     pub(crate) async fn save_snapshot(&self, snapshot: StoredSnapshot) -> io::Result<bool> {
-        Ok(self.inner.save_copy(Slot::Snapshot, snapshot).await?)
+        Ok(self.inner.save_copy(SnapshotSlot::Snapshot, snapshot).await?)
     }
 
     /// Returns the index after the last entry of the witness with which the file was opened.
@@ -202,12 +202,12 @@ impl RedbLog {
 
     /// Returns the witness, unless the snapshot has passed it.
     pub(crate) async fn witness(&self) -> io::Result<Option<StoredSnapshot>> {
-        Ok(self.inner.read(0..0, |reader| reader.copy(Slot::Witness)).await?)
+        Ok(self.inner.read(0..0, |reader| reader.copy(SnapshotSlot::Witness)).await?)
     }
 
     /// Replaces the witness, unless the snapshot covers at least as many entries.
     pub(crate) async fn save_witness(&self, witness: StoredSnapshot) -> io::Result<()> {
-        self.inner.save_copy(Slot::Witness, witness).await?;
+        self.inner.save_copy(SnapshotSlot::Witness, witness).await?;
         Ok(())
     }
 

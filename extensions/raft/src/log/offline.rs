@@ -2,12 +2,11 @@
 
 use std::path::PathBuf;
 
-use chinwag::Bytes;
 use chinwag_journal::{Disk, Head, Permissions, RealDisk};
 
 use super::executor::Executor;
-use super::tables::{self, Change, Database, Mark, StoredSnapshot};
-use super::{HALF_LEN, LogError, LogFault, RedbLog};
+use super::tables::{self, Change, Database, Metadata, StoredSnapshot};
+use super::{LogError, LogFault, RedbLog, SEGMENT_LEN};
 
 /// A file system.
 pub(crate) enum Files {
@@ -28,30 +27,30 @@ impl Files {
         }
     }
 
-    /// Writes a log with these marks, this snapshot and no entries. The file appears only when it
+    /// Writes a log with this metadata, this snapshot and no entries. The file appears only when it
     /// is complete, and replaces no other.
     pub(crate) async fn create_log(
         &self,
         path: PathBuf,
-        marks: Vec<(Mark, Bytes)>,
+        metadata: Metadata,
         snapshot: StoredSnapshot,
     ) -> Result<(), LogError> {
         let head = match self {
-            Self::Real { .. } => Head::random(HALF_LEN),
+            Self::Real { .. } => Head::random(SEGMENT_LEN),
             #[cfg(feature = "sim")]
             Self::Simulated(_) => Head::SIMULATED,
         };
-        self.create(path, Some(head), tables::initial(marks, &snapshot)).await
+        self.create(path, Some(head), tables::initial(metadata, &snapshot)).await
     }
 
     /// Like [`Files::create_log`], but without a journal, because a backup is only read.
     pub(crate) async fn create_backup(
         &self,
         path: PathBuf,
-        marks: Vec<(Mark, Bytes)>,
+        metadata: Metadata,
         snapshot: StoredSnapshot,
     ) -> Result<(), LogError> {
-        self.create(path, None, tables::initial(marks, &snapshot)).await
+        self.create(path, None, tables::initial(metadata, &snapshot)).await
     }
 
     async fn create(

@@ -14,7 +14,9 @@ use tokio::sync::{Notify, OwnedMutexGuard, RwLock, oneshot};
 use super::error::{LogError, LogFault};
 use super::executor::Executor;
 use super::originals::Originals;
-use super::tables::{self, Change, Database, Mark, Reader, Slot, StoredSnapshot};
+use super::tables::{
+    self, Change, Database, FileReader, MetadataKey, SnapshotSlot, StoredSnapshot,
+};
 use super::tail::Tail;
 use crate::{lock, wait_until};
 
@@ -35,7 +37,7 @@ pub(super) struct OpenLog {
     pub(super) path: PathBuf,
     pub(super) executor: Executor,
     pub(super) originals: Originals,
-    state: Mutex<State>,
+    state: Mutex<OpenLogState>,
     /// Notified when entries were queued.
     has_grown: Notify,
     /// Shared by the jobs that hold the database, for which [`OpenLog::close`] must wait.
@@ -46,14 +48,14 @@ pub(super) struct OpenLog {
     pub(super) witness_end: Option<u64>,
 }
 
-struct State {
+struct OpenLogState {
     /// The open database, or the fault that ended its use. A fault is permanent, because only
     /// opening the file again shows which changes the disk has kept.
     database: Result<Arc<Database>, LogFault>,
-    marks: BTreeMap<Mark, Bytes>,
+    metadata: BTreeMap<MetadataKey, Bytes>,
     tail: Tail,
     /// The changes that the next transaction will save.
-    queued: Group,
+    queued: WriteGroup,
     /// The encoded id of the last committed entry. It is saved with the next transaction, but
     /// starts none.
     committed: Option<Bytes>,
@@ -66,7 +68,7 @@ struct State {
 
 /// The changes of one transaction.
 #[derive(Default)]
-struct Group {
+struct WriteGroup {
     number: u64,
     changes: Vec<Change>,
     /// The total bytes of the entries in `changes`.
@@ -75,35 +77,25 @@ struct Group {
     waiters: Vec<Done>,
 }
 
-/// A range of entries, as the tail had it at one moment.
-struct TailRead {
-    /// The indices that must be read from the file.
-    older: Range<u64>,
-    /// The entries after those.
-    recent: Vec<Bytes>,
-    /// The value of [`State::removals`] at that moment.
-    removals: u64,
-}
-
 impl OpenLog {
     pub(super) fn new(
         database: Database,
         path: PathBuf,
         executor: Executor,
     ) -> Result<Self, redb::Error> {
-        let reader = Reader::new(&database, 0..u64::MAX)?;
-        let state = State {
-            marks: reader.marks()?,
+        let reader = FileReader::new(&database, 0..u64::MAX)?;
+        let state = OpenLogState {
+            metadata: reader.metadata()?,
             tail: Tail::new(reader.indices()?),
             database: Ok(Arc::new(database)),
-            queued: Group::default(),
+            queued: WriteGroup::default(),
             committed: None,
             has_writer: false,
             removals: 0,
             sync_times: [Duration::ZERO; 2],
         };
-        let snapshot_end = reader.end(Slot::Snapshot)?;
-        let witness_end = reader.end(Slot::Witness)?;
+        let snapshot_end = reader.end(SnapshotSlot::Snapshot)?;
+        let witness_end = reader.end(SnapshotSlot::Witness)?;
 
         Ok(Self {
             path,
@@ -117,8 +109,8 @@ impl OpenLog {
         })
     }
 
-    pub(super) fn mark(&self, mark: Mark) -> Result<Option<Bytes>, LogError> {
-        Ok(self.open_state()?.marks.get(&mark).cloned())
+    pub(super) fn metadata(&self, key: MetadataKey) -> Result<Option<Bytes>, LogError> {
+        Ok(self.open_state()?.metadata.get(&key).cloned())
     }
 
     pub(super) fn last_index(&self) -> Option<u64> {
@@ -149,7 +141,10 @@ impl OpenLog {
         len_max: usize,
     ) -> Result<Vec<Bytes>, LogError> {
         let (saved, recent) = loop {
-            let TailRead { older, recent, removals } = self.read_tail(&range)?;
+            let ((older, recent), removals) = {
+                let state = self.open_state()?;
+                (state.tail.read(&range), state.removals)
+            };
             if older.is_empty() {
                 break (Vec::new(), recent);
             }
@@ -181,24 +176,18 @@ impl OpenLog {
         Ok(count == indices.end - indices.start)
     }
 
-    fn read_tail(&self, range: &Range<u64>) -> Result<TailRead, LogError> {
-        let state = self.open_state()?;
-        let (older, recent) = state.tail.read(range);
-        Ok(TailRead { older, recent, removals: state.removals })
-    }
-
     /// Runs `work` on the executor. It sees only the saved entries with these `indices`.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         indices: Range<u64>,
-        work: impl FnOnce(Reader) -> Result<T, redb::Error> + Send + 'static,
+        work: impl FnOnce(FileReader) -> Result<T, redb::Error> + Send + 'static,
     ) -> Result<T, LogError> {
         let borrowed = self.borrowers.clone().read_owned().await;
         let database = self.database()?;
 
         let read = move || {
             // Even this can wait for the disk: redb holds a lock while it extends the file.
-            let reader = Reader::new(&database, indices)?;
+            let reader = FileReader::new(&database, indices)?;
             drop(database);
             drop(borrowed);
             work(reader)
@@ -211,7 +200,7 @@ impl OpenLog {
     /// start, and when a later one was installed while this one was built.
     pub(super) async fn save_copy(
         self: &Arc<Self>,
-        slot: Slot,
+        slot: SnapshotSlot,
         snapshot: StoredSnapshot,
     ) -> Result<bool, LogError> {
         let mut saved_end = self.snapshot_end.clone().lock_owned().await;
@@ -233,7 +222,7 @@ impl OpenLog {
         for part in parts {
             self.write(part).await?;
         }
-        if slot == Slot::Snapshot {
+        if slot == SnapshotSlot::Snapshot {
             *saved_end = Some(snapshot.end);
         }
         Ok(true)
@@ -285,7 +274,7 @@ impl OpenLog {
 
     pub(super) fn set_committed(&self, committed: Bytes) {
         let mut state = lock(&self.state);
-        state.marks.insert(Mark::Committed, committed.clone());
+        state.metadata.insert(MetadataKey::Committed, committed.clone());
         state.committed = Some(committed);
     }
 
@@ -344,7 +333,7 @@ impl OpenLog {
         let mut state = self.open_state()?;
         if let Some(change) = change {
             // The change would reach only a copy in memory.
-            if state.marks.contains_key(&Mark::Backup) {
+            if state.metadata.contains_key(&MetadataKey::Backup) {
                 return Err(self.error(LogFault::of_file(chinwag_journal::Error::Backup)));
             }
             state.queue(change);
@@ -386,7 +375,7 @@ impl OpenLog {
     }
 
     /// Locks the state, unless the log has failed or is closed.
-    fn open_state(&self) -> Result<MutexGuard<'_, State>, LogError> {
+    fn open_state(&self) -> Result<MutexGuard<'_, OpenLogState>, LogError> {
         let state = lock(&self.state);
         if let Err(fault) = &state.database {
             return Err(self.error(fault.clone()));
@@ -399,9 +388,9 @@ impl OpenLog {
     }
 }
 
-impl State {
+impl OpenLogState {
     /// Records that the transaction of `group` has taken `time`, and is on the disk.
-    fn saved(&mut self, group: &Group, time: Duration) {
+    fn saved(&mut self, group: &WriteGroup, time: Duration) {
         self.tail.saved(group.number);
 
         // The time of a large transaction says little about that of a vote.
@@ -427,12 +416,12 @@ impl State {
                 self.removals += 1;
                 self.tail.retain(0..*start);
             }
-            Change::Purge { end, mark } => {
+            Change::Purge { end, last_id } => {
                 self.removals += 1;
                 self.tail.retain(*end..u64::MAX);
-                self.marks.insert(Mark::Purged, mark.clone());
+                self.metadata.insert(MetadataKey::Purged, last_id.clone());
             }
-            Change::Mark(mark, value) => drop(self.marks.insert(*mark, value.clone())),
+            Change::Metadata(key, value) => drop(self.metadata.insert(*key, value.clone())),
             Change::SnapshotPart(_) => self.queued.has_snapshot = true,
         }
 
@@ -489,7 +478,9 @@ impl Writer {
 
     /// Takes all queued changes. Returns their group and a closure that commits them, or `None` if
     /// nothing is queued or the log has failed.
-    fn next_group(&mut self) -> Option<(Group, impl FnOnce() -> Result<(), LogFault> + use<>)> {
+    fn next_group(
+        &mut self,
+    ) -> Option<(WriteGroup, impl FnOnce() -> Result<(), LogFault> + use<>)> {
         let mut state = lock(&self.log.state);
         let database = match &state.database {
             Ok(database) if !state.queued.waiters.is_empty() => database.clone(),
@@ -506,7 +497,7 @@ impl Writer {
         let mut changes = take(&mut group.changes);
         // Every entry up to the commit index is in this transaction or in an earlier one.
         if let Some(id) = state.committed.take() {
-            changes.push(Change::Mark(Mark::Committed, id));
+            changes.push(Change::Metadata(MetadataKey::Committed, id));
         }
 
         let commit = move || {
@@ -520,7 +511,7 @@ impl Writer {
     }
 
     /// Records the `result` of the transaction of `group`, and passes it to the group's waiters.
-    fn finish(&self, group: Group, result: Result<(), LogFault>, time: Duration) {
+    fn finish(&self, group: WriteGroup, result: Result<(), LogFault>, time: Duration) {
         match &result {
             Ok(()) => lock(&self.log.state).saved(&group, time),
             Err(fault) => drop(self.log.fail(fault)),

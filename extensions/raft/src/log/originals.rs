@@ -15,11 +15,11 @@ use super::encode;
 use crate::lock;
 
 /// The bytes of the entries of one request, by the encoded id of each entry.
-pub(crate) struct Batch(BTreeMap<Bytes, Bytes>);
+pub(crate) struct OriginalBatch(BTreeMap<Bytes, Bytes>);
 
 /// The batches that openraft may still append.
 #[derive(Default)]
-pub(crate) struct Originals(Mutex<Vec<Weak<Batch>>>);
+pub(crate) struct Originals(Mutex<Vec<Weak<OriginalBatch>>>);
 
 impl Originals {
     /// Registers `bytes` as the encodings of `entries`, until the returned batch is dropped.
@@ -27,13 +27,13 @@ impl Originals {
         &self,
         entries: &[C::Entry],
         bytes: Vec<Bytes>,
-    ) -> io::Result<Arc<Batch>> {
+    ) -> io::Result<Arc<OriginalBatch>> {
         let mut by_id = BTreeMap::new();
         for (entry, original) in entries.iter().zip(bytes) {
             let id = encode(&entry.log_id())?;
             by_id.insert(id, original);
         }
-        let batch = Arc::new(Batch(by_id));
+        let batch = Arc::new(OriginalBatch(by_id));
 
         let mut batches = lock(&self.0);
         batches.retain(|batch| batch.strong_count() > 0);

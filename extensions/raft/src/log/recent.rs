@@ -8,7 +8,7 @@
 //! | 1 | index, entry | makes this the last entry |
 //! | 2 | index | removes the entries from the index on |
 //! | 3 | index | removes the entries before the index |
-//! | 4 | name, value | sets a mark |
+//! | 4 | name, value | sets a metadata record |
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,25 +17,25 @@ use bytes::{Buf, BufMut, Bytes};
 use chinwag_journal::{Changes, field};
 use redb::{Error, WriteTransaction};
 
-use super::tables::{Change, ENTRIES, MARKS, Mark};
+use super::tables::{Change, ENTRIES, METADATA_TABLE, MetadataKey};
 
 const APPEND: u8 = 1;
 const TRUNCATE: u8 = 2;
 const PURGE: u8 = 3;
-const MARK: u8 = 4;
+const METADATA: u8 = 4;
 
 /// The combined effect of consecutive changes, apart from snapshots.
 pub(super) struct Recent {
     /// The indices at which earlier entries remain. They are all less than those of `entries`.
     pub(super) kept: Range<u64>,
     pub(super) entries: BTreeMap<u64, Bytes>,
-    pub(super) marks: BTreeMap<String, Bytes>,
+    pub(super) metadata: BTreeMap<String, Bytes>,
 }
 
 impl Recent {
     /// Returns changes that only hide the entries outside of `kept`.
     pub(super) fn keeping(kept: Range<u64>) -> Self {
-        Self { kept, entries: BTreeMap::new(), marks: BTreeMap::new() }
+        Self { kept, entries: BTreeMap::new(), metadata: BTreeMap::new() }
     }
 
     /// Includes the changes that came before these.
@@ -44,9 +44,9 @@ impl Recent {
         self.entries.extend(remaining.map(|(index, entry)| (*index, entry.clone())));
         self.narrow(earlier.kept.clone());
 
-        // A later value of a mark replaces an earlier one.
-        for (name, value) in &earlier.marks {
-            self.marks.entry(name.clone()).or_insert_with(|| value.clone());
+        // A later value of a key replaces an earlier one.
+        for (name, value) in &earlier.metadata {
+            self.metadata.entry(name.clone()).or_insert_with(|| value.clone());
         }
     }
 
@@ -94,10 +94,10 @@ impl Changes for Recent {
                     self.narrow(end..u64::MAX);
                     self.entries = self.entries.split_off(&end);
                 }
-                MARK => {
+                METADATA => {
                     let name = field::take_text(&mut body)?;
                     let value = field::take(&mut body)?;
-                    self.marks.insert(name, value);
+                    self.metadata.insert(name, value);
                 }
                 _ => return None,
             }
@@ -117,9 +117,9 @@ impl Changes for Recent {
             entries.insert(index, &entry[..])?;
         }
 
-        let mut marks = writes.open_table(MARKS)?;
-        for (name, value) in &self.marks {
-            marks.insert(name.as_str(), &value[..])?;
+        let mut metadata = writes.open_table(METADATA_TABLE)?;
+        for (name, value) in &self.metadata {
+            metadata.insert(name.as_str(), &value[..])?;
         }
         Ok(())
     }
@@ -137,11 +137,11 @@ pub(super) fn encode(changes: &[Change]) -> Result<Bytes, Error> {
                 }
             }
             Change::Truncate(start) => put_index(&mut body, TRUNCATE, *start),
-            Change::Purge { end, mark } => {
+            Change::Purge { end, last_id } => {
                 put_index(&mut body, PURGE, *end);
-                put_mark(&mut body, Mark::Purged, mark)?;
+                put_metadata(&mut body, MetadataKey::Purged, last_id)?;
             }
-            Change::Mark(mark, value) => put_mark(&mut body, *mark, value)?,
+            Change::Metadata(key, value) => put_metadata(&mut body, *key, value)?,
             Change::SnapshotPart(_) => {}
         }
     }
@@ -153,8 +153,8 @@ fn put_index(body: &mut Vec<u8>, tag: u8, index: u64) {
     body.put_u64_le(index);
 }
 
-fn put_mark(body: &mut Vec<u8>, mark: Mark, value: &[u8]) -> Result<(), Error> {
-    body.put_u8(MARK);
-    field::put(body, mark.key().as_bytes())?;
+fn put_metadata(body: &mut Vec<u8>, key: MetadataKey, value: &[u8]) -> Result<(), Error> {
+    body.put_u8(METADATA);
+    field::put(body, key.name().as_bytes())?;
     field::put(body, value)
 }

@@ -12,7 +12,7 @@ use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::vote::RaftVote;
 use openraft::{LogIdOptionExt, LogState, RaftLogReader, RaftTypeConfig};
 
-use super::tables::{Change, Mark};
+use super::tables::{Change, MetadataKey};
 use super::{CodecFns, RedbLog, decode, encode};
 use crate::network::first_batch;
 
@@ -102,7 +102,7 @@ impl<C: RaftTypeConfig> EntryLog<C> {
         };
         let Some(last) = decode::<SnapshotMetaOf<C>>(meta)?.last_log_id else { return Ok(()) };
 
-        let purged: Option<LogIdOf<C>> = self.log.mark(Mark::Purged)?;
+        let purged: Option<LogIdOf<C>> = self.log.metadata(MetadataKey::Purged)?;
         let covered = purged.next_index()..last.index() + 1;
         if covered.is_empty() || self.log.inner.has_all(covered).await? {
             return Ok(());
@@ -114,7 +114,7 @@ impl<C: RaftTypeConfig> EntryLog<C> {
     fn refuse_gap(&self, entries: &[(u64, Bytes)]) -> io::Result<()> {
         let mut last = match self.log.inner.last_index() {
             Some(last) => Some(last),
-            None => self.log.mark::<LogIdOf<C>>(Mark::Purged)?.index(),
+            None => self.log.metadata::<LogIdOf<C>>(MetadataKey::Purged)?.index(),
         };
 
         for &(index, _) in entries {
@@ -180,7 +180,7 @@ impl<C: RaftTypeConfig> RaftLogReader<C> for EntryLog<C> {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<C>>> {
-        let saved: Option<VoteOf<C>> = self.log.mark(Mark::Vote)?;
+        let saved: Option<VoteOf<C>> = self.log.metadata(MetadataKey::Vote)?;
         if self.renews_lease {
             return Ok(saved);
         }
@@ -192,7 +192,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
-        let purged: Option<LogIdOf<C>> = self.log.mark(Mark::Purged)?;
+        let purged: Option<LogIdOf<C>> = self.log.metadata(MetadataKey::Purged)?;
         let last_indices = self.log.inner.last_index().map_or(0..0, |index| index..index + 1);
         let last = self.read(last_indices, usize::MAX).await?.pop().map(|entry| entry.log_id());
 
@@ -206,7 +206,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> io::Result<()> {
-        self.log.save_mark(Mark::Vote, vote.clone()).await
+        self.log.save_metadata(MetadataKey::Vote, vote.clone()).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> io::Result<()> {
@@ -221,7 +221,8 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
         // openraft calls this once, before its start looks at any entry.
         self.close_gap().await?;
 
-        let mut committed = self.log.mark::<Option<LogIdOf<C>>>(Mark::Committed)?.flatten();
+        let mut committed =
+            self.log.metadata::<Option<LogIdOf<C>>>(MetadataKey::Committed)?.flatten();
         let mut next = committed.next_index();
         let mut last_change = None;
 
@@ -258,7 +259,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for EntryLog<C> {
     /// Does not wait for the disk, because openraft would send and answer no heartbeat meanwhile.
     /// Changes are saved in order, so a crash can only bring the purged entries back.
     async fn purge(&mut self, last: LogIdOf<C>) -> io::Result<()> {
-        let purge = Change::Purge { end: last.index() + 1, mark: encode(&last)? };
+        let purge = Change::Purge { end: last.index() + 1, last_id: encode(&last)? };
         Ok(self.log.inner.write_later(purge)?)
     }
 }

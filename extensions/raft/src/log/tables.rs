@@ -1,4 +1,4 @@
-//! The layout of a log in redb. Entries and marks are CBOR, as they are on the wire.
+//! The layout of a log in redb. Entries and metadata are CBOR, as they are on the wire.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,11 +33,12 @@ pub(super) const LAYOUT: Layout =
 /// A file that is only read.
 pub(super) const LAYOUT_OR_BACKUP: Layout = Layout { check: check_format, ..LAYOUT };
 
-/// The table that holds [`FORMAT_KEY`], and the end of each [`Slot`].
+/// The table that holds [`FORMAT_KEY`], and the end of each [`SnapshotSlot`].
 const HEAD: TableDefinition<'static, &str, u64> = TableDefinition::new("chinwag-raft");
 /// The entries by their index.
 pub(super) const ENTRIES: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("entries");
-pub(super) const MARKS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("marks");
+pub(super) const METADATA_TABLE: TableDefinition<'static, &str, &[u8]> =
+    TableDefinition::new("marks");
 /// The snapshot: its metadata under key 0, and its data in chunks under the keys from 1.
 const SNAPSHOT: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("snapshot");
 /// The table into which the next snapshot is written, before it trades names with [`SNAPSHOT`]. It
@@ -54,14 +55,14 @@ const WITNESS_END_KEY: &str = "v1.witness end";
 
 /// One of the two copies of the state that a log can hold.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Slot {
+pub(crate) enum SnapshotSlot {
     /// The copy that replaces the entries up to its end.
     Snapshot,
     /// The copy from the latest leave, which a replay of those entries must reproduce.
     Witness,
 }
 
-impl Slot {
+impl SnapshotSlot {
     const fn table(self) -> TableDefinition<'static, u64, &'static [u8]> {
         match self {
             Self::Snapshot => SNAPSHOT,
@@ -77,9 +78,9 @@ impl Slot {
     }
 }
 
-/// The name of a single value that the log saves beside its entries.
+/// The key of a metadata record, which is a single value that the log saves beside its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Mark {
+pub(crate) enum MetadataKey {
     Vote,
     /// The id of the last entry that was purged.
     Purged,
@@ -87,8 +88,9 @@ pub(crate) enum Mark {
     Committed,
     /// The name of the group and the id of the node that the log belongs to.
     Owner,
-    /// The floor (see `Member::floor`) with which the replica was admitted to its group.
-    Floor,
+    /// The vote watermark (see `Member::watermark`) with which the replica was admitted to its
+    /// group.
+    VoteWatermark,
     /// The id that tells the replica's group from other groups of the same name.
     Group,
     /// Present if the file is a backup, on which no replica may start.
@@ -99,26 +101,26 @@ pub(crate) enum Mark {
     Cluster,
 }
 
-impl Mark {
+impl MetadataKey {
     const ALL: [Self; 9] = [
         Self::Vote,
         Self::Purged,
         Self::Committed,
         Self::Owner,
-        Self::Floor,
+        Self::VoteWatermark,
         Self::Group,
         Self::Backup,
         Self::AwaitsFounder,
         Self::Cluster,
     ];
 
-    pub(super) const fn key(self) -> &'static str {
+    pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Vote => "vote",
             Self::Purged => "purged",
             Self::Committed => "committed",
             Self::Owner => "owner",
-            Self::Floor => "floor",
+            Self::VoteWatermark => "floor",
             Self::Group => "group",
             Self::Backup => "backup",
             Self::AwaitsFounder => "v1.awaits founder",
@@ -126,6 +128,9 @@ impl Mark {
         }
     }
 }
+
+/// The metadata records of a new file, with their values encoded.
+pub(super) type Metadata = Vec<(MetadataKey, Bytes)>;
 
 /// A snapshot as it is saved.
 #[derive(Clone)]
@@ -138,7 +143,7 @@ pub(crate) struct StoredSnapshot {
 
 impl StoredSnapshot {
     /// Returns the changes that save this copy in `slot`, in their order. There is at least one.
-    pub(super) fn parts(&self, slot: Slot) -> impl Iterator<Item = Change> + use<> {
+    pub(super) fn parts(&self, slot: SnapshotSlot) -> impl Iterator<Item = Change> + use<> {
         let end = self.end;
         let meta = self.meta.clone();
         let data = self.data.clone();
@@ -158,7 +163,7 @@ impl StoredSnapshot {
 
 /// One chunk of a snapshot's data, and its key in the table.
 pub(super) struct SnapshotPart {
-    slot: Slot,
+    slot: SnapshotSlot,
     key: u64,
     chunk: Bytes,
     /// The snapshot's end and metadata, if this is the last chunk. It then replaces the saved one.
@@ -170,19 +175,19 @@ pub(super) enum Change {
     Append(Vec<(u64, Bytes)>),
     /// Removes the entries from this index on.
     Truncate(u64),
-    /// Removes the entries before `end`, and sets [`Mark::Purged`].
+    /// Removes the entries before `end`, and sets [`MetadataKey::Purged`].
     Purge {
         end: u64,
-        mark: Bytes,
+        last_id: Bytes,
     },
-    Mark(Mark, Bytes),
+    Metadata(MetadataKey, Bytes),
     SnapshotPart(SnapshotPart),
 }
 
-/// Returns the changes that give a new log these marks and this snapshot.
-pub(super) fn initial(marks: Vec<(Mark, Bytes)>, snapshot: &StoredSnapshot) -> Vec<Change> {
-    let marks = marks.into_iter().map(|(mark, value)| Change::Mark(mark, value));
-    marks.chain(snapshot.parts(Slot::Snapshot)).collect()
+/// Returns the changes that give a new log this metadata and this snapshot.
+pub(super) fn initial(metadata: Metadata, snapshot: &StoredSnapshot) -> Vec<Change> {
+    let metadata = metadata.into_iter().map(|(key, value)| Change::Metadata(key, value));
+    metadata.chain(snapshot.parts(SnapshotSlot::Snapshot)).collect()
 }
 
 /// Creates the tables of a new log, and applies `changes` to them.
@@ -215,8 +220,8 @@ pub(super) fn open(
 
 fn check_log(database: &redb::Database) -> Result<(), Error> {
     check_format(database)?;
-    let marks = database.begin_read()?.open_table(MARKS)?;
-    let is_backup = marks.get(Mark::Backup.key())?.is_some();
+    let metadata = database.begin_read()?.open_table(METADATA_TABLE)?;
+    let is_backup = metadata.get(MetadataKey::Backup.name())?.is_some();
     if is_backup { Err(Error::Backup) } else { Ok(()) }
 }
 
@@ -281,7 +286,7 @@ fn write_part(writes: &WriteTransaction, part: &SnapshotPart) -> Result<(), redb
     }
     writes.open_table(HEAD)?.insert(part.slot.end_key(), end)?;
 
-    if part.slot == Slot::Snapshot {
+    if part.slot == SnapshotSlot::Snapshot {
         drop_passed_witness(writes, *end)?;
     }
     Ok(())
@@ -299,12 +304,12 @@ fn drop_passed_witness(writes: &WriteTransaction, snapshot_end: u64) -> Result<(
 }
 
 /// The file as it was at one moment, with only some of its entries.
-pub(super) struct Reader {
+pub(super) struct FileReader {
     tables: Arc<ReadTransaction>,
     recent: Recent,
 }
 
-impl Reader {
+impl FileReader {
     /// Returns a reader that sees the entries with these `indices`.
     pub(super) fn new(database: &Database, indices: Range<u64>) -> Result<Self, redb::Error> {
         let mut recent = Recent::keeping(indices);
@@ -312,17 +317,17 @@ impl Reader {
         Ok(Self { tables, recent })
     }
 
-    pub(super) fn marks(&self) -> Result<BTreeMap<Mark, Bytes>, redb::Error> {
-        let table = self.tables.open_table(MARKS)?;
-        let mut marks = BTreeMap::new();
-        for mark in Mark::ALL {
-            if let Some(value) = self.recent.marks.get(mark.key()) {
-                marks.insert(mark, value.clone());
-            } else if let Some(value) = table.get(mark.key())? {
-                marks.insert(mark, Bytes::copy_from_slice(value.value()));
+    pub(super) fn metadata(&self) -> Result<BTreeMap<MetadataKey, Bytes>, redb::Error> {
+        let table = self.tables.open_table(METADATA_TABLE)?;
+        let mut metadata = BTreeMap::new();
+        for key in MetadataKey::ALL {
+            if let Some(value) = self.recent.metadata.get(key.name()) {
+                metadata.insert(key, value.clone());
+            } else if let Some(value) = table.get(key.name())? {
+                metadata.insert(key, Bytes::copy_from_slice(value.value()));
             }
         }
-        Ok(marks)
+        Ok(metadata)
     }
 
     /// Returns the indices of the entries.
@@ -381,9 +386,9 @@ impl Reader {
 
     /// Returns the [`StoredSnapshot::end`] of the copy in `slot`, if there is one. A witness that
     /// the snapshot has passed counts as none: release 0.2.0 leaves it in the file.
-    pub(super) fn end(&self, slot: Slot) -> Result<Option<u64>, redb::Error> {
+    pub(super) fn end(&self, slot: SnapshotSlot) -> Result<Option<u64>, redb::Error> {
         let end = self.tables.open_table(HEAD)?.get(slot.end_key())?.map(|end| end.value());
-        let is_passed = slot == Slot::Witness && end <= self.end(Slot::Snapshot)?;
+        let is_passed = slot == SnapshotSlot::Witness && end <= self.end(SnapshotSlot::Snapshot)?;
         Ok(if is_passed { None } else { end })
     }
 
@@ -393,7 +398,7 @@ impl Reader {
         Ok(table.get(0)?.map(|meta| Bytes::copy_from_slice(meta.value())))
     }
 
-    pub(super) fn copy(&self, slot: Slot) -> Result<Option<StoredSnapshot>, redb::Error> {
+    pub(super) fn copy(&self, slot: SnapshotSlot) -> Result<Option<StoredSnapshot>, redb::Error> {
         let Some(end) = self.end(slot)? else { return Ok(None) };
         let table = self.tables.open_table(slot.table())?;
 

@@ -1,4 +1,4 @@
-//! The file of a log against a model, with entries in both halves of the journal and in redb.
+//! The file of a log against a model, with entries in both segments of the journal and in redb.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,14 +8,14 @@ use chinwag::Bytes;
 use chinwag::protocol::rng::Rng;
 use chinwag_journal::{Head, Medium, Memory, initialize};
 
-use super::tables::{self, Change, Database, Mark, Reader, Slot};
+use super::tables::{self, Change, Database, FileReader, MetadataKey, SnapshotSlot};
 use super::{Files, RedbLog, StoredSnapshot};
 
 #[derive(Default)]
 struct Model {
     indices: Range<u64>,
     entries: BTreeMap<u64, Bytes>,
-    marks: BTreeMap<Mark, Bytes>,
+    metadata: BTreeMap<MetadataKey, Bytes>,
 }
 
 impl Model {
@@ -32,16 +32,16 @@ impl Model {
             2..4 => {
                 // A purge can reach beyond the last entry.
                 self.indices = within + 3..end.max(within + 3);
-                self.marks.insert(Mark::Purged, value.clone());
-                Change::Purge { end: self.indices.start, mark: value }
+                self.metadata.insert(MetadataKey::Purged, value.clone());
+                Change::Purge { end: self.indices.start, last_id: value }
             }
             4..10 => {
-                self.marks.insert(Mark::Vote, value.clone());
-                Change::Mark(Mark::Vote, value)
+                self.metadata.insert(MetadataKey::Vote, value.clone());
+                Change::Metadata(MetadataKey::Vote, value)
             }
             10 => {
                 let snapshot = StoredSnapshot { end, meta: Bytes::new(), data: value };
-                snapshot.parts(Slot::Snapshot).next().expect("there is one")
+                snapshot.parts(SnapshotSlot::Snapshot).next().expect("there is one")
             }
             _ => {
                 self.indices.end += 1;
@@ -54,11 +54,11 @@ impl Model {
     }
 
     fn check(&self, database: &Database, indices: Range<u64>) {
-        let reader = Reader::new(database, indices.clone()).expect("read");
+        let reader = FileReader::new(database, indices.clone()).expect("read");
         let expected = self.entries.range(indices);
         assert!(reader.indices().expect("read").eq(expected.clone().map(|it| *it.0)));
         assert!(reader.entries(usize::MAX).expect("read").iter().eq(expected.map(|it| it.1)));
-        assert_eq!(reader.marks().expect("read"), self.marks);
+        assert_eq!(reader.metadata().expect("read"), self.metadata);
     }
 }
 
@@ -99,24 +99,26 @@ async fn recovery_reads_the_journal_of_a_new_and_of_a_recovered_log() {
     files.create_log(path("recovered"), Vec::new(), snapshot).await.expect("created");
     for name in ["recovered", "new"] {
         let log = RedbLog::open(path(name)).await.expect("it opens");
-        log.save_mark(Mark::Floor, 7).await.expect("saved");
+        log.save_metadata(MetadataKey::VoteWatermark, 7).await.expect("saved");
         log.close().await.expect("closed");
         let copy = files.load(path(name)).await.expect("loaded");
-        assert_eq!(copy.mark(Mark::Floor).expect("read"), Some(7));
+        assert_eq!(copy.metadata(MetadataKey::VoteWatermark).expect("read"), Some(7));
     }
 }
 
-/// The file has entries in redb and in both halves of the journal, and a record of each kind.
+/// The file has entries in redb and in both segments of the journal, and a record of each kind.
 #[test]
 fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let entry = |index: u64| Bytes::from(index.to_string().repeat(500));
     let file = create(Head::SIMULATED);
     let database = open(&file);
     let appends = (10..22).map(|index| Change::Append(vec![(index, entry(index))]));
-    let purge = Change::Purge { end: 12, mark: "purged".into() };
-    for change in
-        appends.chain([Change::Truncate(21), purge, Change::Mark(Mark::Vote, "me".into())])
-    {
+    let purge = Change::Purge { end: 12, last_id: "purged".into() };
+    for change in appends.chain([
+        Change::Truncate(21),
+        purge,
+        Change::Metadata(MetadataKey::Vote, "me".into()),
+    ]) {
         tables::commit(&database, &[change]).expect("committed");
     }
     drop(database);
@@ -128,7 +130,7 @@ fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     let model = Model {
         indices: 12..21,
         entries: (12..21).map(|index| (index, entry(index))).collect(),
-        marks: [(Mark::Purged, "purged".into()), (Mark::Vote, "me".into())].into(),
+        metadata: [(MetadataKey::Purged, "purged".into()), (MetadataKey::Vote, "me".into())].into(),
     };
     model.check(&open(&Memory::new(golden)), 0..u64::MAX);
 }
@@ -150,7 +152,7 @@ fn writes_beside_a_large_snapshot_take_under_three_times_as_long() {
         let mut count = 0;
         let writes = async {
             loop {
-                log.save_mark(Mark::Floor, count).await?;
+                log.save_metadata(MetadataKey::VoteWatermark, count).await?;
                 count += 1;
             }
         };
@@ -165,6 +167,6 @@ fn writes_beside_a_large_snapshot_take_under_three_times_as_long() {
         world.start(0).await;
         let log = RedbLog::open_simulated(&world.disk(0), "log").expect("it opens");
         assert!(log.snapshot().await.expect("read").expect("it is saved").data == data);
-        assert!(log.mark::<u32>(Mark::Floor).expect("read") >= Some(count - 1));
+        assert!(log.metadata::<u32>(MetadataKey::VoteWatermark).expect("read") >= Some(count - 1));
     });
 }

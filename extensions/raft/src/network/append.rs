@@ -17,16 +17,16 @@ use openraft::type_config::alias::VoteOf;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::batch::Batch;
-use super::{FOLLOWS, Header, Peer, Sender, Urgency, unreachable, unsent};
+use super::batch::AppendBatch;
+use super::{FOLLOWS, Header, Peer, ReplicaHooks, Urgency, unreachable, unsent};
 use crate::group::RaftGroup;
-use crate::member::Machine;
+use crate::member::Fsm;
 use crate::messages::AppendEntriesResponse;
 use crate::methods::{
     Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Appended, IgnoredInBatch,
 };
 use crate::service::owned;
-use crate::shards::Callee;
+use crate::shards::MemberClient;
 use crate::{harmless, verbatim};
 
 /// The size in bytes up to which a batch of entries is short, even for a thin link. A member of
@@ -36,20 +36,20 @@ pub(super) const SHORT_LEN_MAX: usize = 64 << 10;
 /// member of [`start`](crate::start) could never purge the entries of a batch that hangs.
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);
 
-impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
+impl<C: RaftGroup, M: Fsm<C>> Peer<C, M> {
     /// Sends `batch`. It can take several calls, because openraft limits a request by its number of
     /// entries and chinwag by its bytes. Its timeout also covers the `len_ahead` bytes of earlier
     /// requests that are in flight.
     pub(super) async fn append_all(
         &self,
-        mut batch: Batch<C>,
+        mut batch: AppendBatch<C>,
         len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         let vote = batch.request.vote.clone();
         let mut is_first = true;
         loop {
             let rest = batch.split_off(C::BATCH_LEN_MAX);
-            let Batch { request, encoded } = batch;
+            let AppendBatch { request, encoded } = batch;
             let prev_log_id = request.prev_log_id.clone();
             let first_index = request.entries.first().map(RaftEntry::index);
 
@@ -79,20 +79,20 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     /// Fails once the entry at `index` must be purged. openraft purges nothing that a follower
     /// lacks until a call to that follower fails, and then sends it a snapshot.
     async fn fail_when_overdue<T>(&self, index: Option<u64>) -> Result<T, Status> {
-        let Some((sender, index)) = self.sender.as_ref().zip(index) else { return pending().await };
-        sender.overdue(index).await;
+        let Some((hooks, index)) = self.hooks.as_ref().zip(index) else { return pending().await };
+        hooks.overdue(index).await;
         Err(Status::new(Code::Overloaded, "the follower cannot keep up, and gets a snapshot"))
     }
 
-    /// Returns the bytes of each entry: as the log has saved them, if the sender can tell.
+    /// Returns the bytes of each entry: as the log has saved them, if there are hooks to ask it.
     pub(super) async fn encoded(&self, entries: &[C::Entry]) -> Result<Vec<Bytes>, Status> {
-        let Some((sender, first)) = self.sender.as_ref().zip(entries.first()) else {
+        let Some((hooks, first)) = self.hooks.as_ref().zip(entries.first()) else {
             let encode = |entry| CborCodec::encode(entry).map(Bytes::from).map_err(unsent);
             return entries.iter().map(encode).collect();
         };
 
         let indices = first.index()..first.index() + entries.len() as u64;
-        let saved = sender.saved_entries(indices).await.map_err(unsent)?;
+        let saved = hooks.saved_entries(indices).await.map_err(unsent)?;
         if saved.len() != entries.len() {
             return Err(unsent("the log has lost them"));
         }
@@ -106,14 +106,14 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         encoded: &[Bytes],
         len_ahead: usize,
     ) -> Result<AppendEntriesResponse<C>, Status> {
-        if self.sender.as_ref().is_some_and(|sender| sender.withholds_appends()) {
+        if self.hooks.as_ref().is_some_and(|hooks| hooks.withholds_appends()) {
             return Err(Status::unsent(Code::Unavailable, "this leader steps aside"));
         }
 
-        if let Some(sender) = &self.sender
+        if let Some(hooks) = &self.hooks
             && !encoded.is_empty()
         {
-            return self.append_verbatim(&**sender, &batch, encoded, len_ahead).await;
+            return self.append_verbatim(&**hooks, &batch, encoded, len_ahead).await;
         }
 
         let body = CborCodec::encode(&batch).map_err(unsent)?.into();
@@ -124,7 +124,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     /// Sends the `saved` entries of `batch`, and again if the follower ignores harmless fields.
     async fn append_verbatim(
         &self,
-        sender: &dyn Sender<C>,
+        hooks: &dyn ReplicaHooks<C>,
         batch: &AppendEntriesRequest<C>,
         saved: &[Bytes],
         len_ahead: usize,
@@ -141,9 +141,9 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
             Appended::Answer(answer) => return Ok(answer),
             Appended::Ignores(ignored) => ignored,
         };
-        if let Some(field) = needed_field(sender, &ignored, saved) {
+        if let Some(field) = needed_field(hooks, &ignored, saved) {
             let why = harmless::refusal(self.id, field);
-            sender.record_refusal(&why);
+            hooks.record_refusal(&why);
             return Err(Status::new(Code::SchemaMismatch, why));
         }
 
@@ -192,11 +192,11 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
     /// Returns `None` if the node's default applies.
     fn batch_timeout(&self, len: usize) -> Option<Duration> {
         let link_time = TIME_PER_BYTE * u32::try_from(len).unwrap_or(u32::MAX);
-        match &self.sender {
+        match &self.hooks {
             // The answer to a heartbeat counts even if a full link delays it.
-            Some(sender) if self.is_for_heartbeats => Some(sender.silence_max()),
+            Some(hooks) if self.is_for_heartbeats => Some(hooks.silence_max()),
             // The follower answers after its running transaction and the next one.
-            Some(sender) if len > 0 => Some(link_time + 2 * sender.stall_max()),
+            Some(hooks) if len > 0 => Some(link_time + 2 * hooks.stall_max()),
             None if len > SHORT_LEN_MAX => Some(link_time),
             _ => None,
         }
@@ -208,7 +208,7 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
         urgency: Urgency,
         len_ahead: usize,
         header: Option<&Header>,
-    ) -> Result<Callee, Status> {
+    ) -> Result<MemberClient, Status> {
         let mut client = self.client(urgency).await?;
         if let Some((key, value)) = header {
             client = client.header(key, value)?;
@@ -219,12 +219,12 @@ impl<C: RaftGroup, M: Machine<C>> Peer<C, M> {
 
 /// Returns a field of the `saved` entries that a follower has `ignored`, and that is not harmless.
 fn needed_field<'a, C: RaftGroup>(
-    sender: &dyn Sender<C>,
+    hooks: &dyn ReplicaHooks<C>,
     ignored: &'a IgnoredInBatch,
     saved: &[Bytes],
 ) -> Option<&'a str> {
     ignored.0.iter().find_map(|(position, fields)| match saved.get(*position) {
-        Some(entry) => sender.needed_field(fields, entry),
+        Some(entry) => hooks.needed_field(fields, entry),
         None => Some(fields.name()),
     })
 }

@@ -1,4 +1,4 @@
-//! [`Batch`]: entries for a follower, which can be split by their size in bytes.
+//! [`AppendBatch`]: entries for a follower, which can be split by their size in bytes.
 
 use chinwag::Bytes;
 use openraft::entry::RaftEntry;
@@ -7,12 +7,12 @@ use openraft::raft::AppendEntriesRequest;
 use crate::group::RaftGroup;
 
 /// A request, and the bytes of its entries.
-pub(super) struct Batch<C: RaftGroup> {
+pub(super) struct AppendBatch<C: RaftGroup> {
     pub(super) request: AppendEntriesRequest<C>,
     pub(super) encoded: Vec<Bytes>,
 }
 
-impl<C: RaftGroup> Batch<C> {
+impl<C: RaftGroup> AppendBatch<C> {
     /// Returns the bytes of its entries.
     pub(super) fn len(&self) -> usize {
         self.encoded.iter().map(Bytes::len).sum()

@@ -15,20 +15,20 @@ use futures_lite::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::raft::AppendEntriesRequest;
 
-use super::batch::Batch;
-use super::{Answer, Peer, Sender};
+use super::batch::AppendBatch;
+use super::{Answer, Peer, ReplicaHooks};
 use crate::group::RaftGroup;
-use crate::member::Machine;
+use crate::member::Fsm;
 
 /// Sends `heartbeat` at each `interval`, and returns the first answer.
-pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
+pub(super) async fn send<C: RaftGroup, M: Fsm<C>>(
     peer: &Peer<C, M>,
-    sender: &dyn Sender<C>,
+    hooks: &dyn ReplicaHooks<C>,
     heartbeat: AppendEntriesRequest<C>,
     interval: Duration,
 ) -> Answer<C> {
     let last = heartbeat.prev_log_id.clone();
-    let heartbeat = Batch { request: heartbeat, encoded: Vec::new() };
+    let heartbeat = AppendBatch { request: heartbeat, encoded: Vec::new() };
     let call = || peer.append_all(heartbeat.emptied(), 0);
 
     let mut calls = FuturesUnordered::from_iter([call()]);
@@ -36,7 +36,7 @@ pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
         if let Ok(Some(reply)) = peer.runtime.timeout(interval, calls.next()).await {
             return Ok(reply?.into_result(last.clone(), last.clone()));
         }
-        if !sender.withholds_heartbeats() {
+        if !hooks.withholds_heartbeats() {
             calls.push(call());
         }
     }

@@ -1,4 +1,4 @@
-//! [`Sender`]: the part of a replica that its calls to other members use.
+//! [`ReplicaHooks`]: the part of a replica that its calls to other members use.
 
 use std::io;
 use std::ops::Range;
@@ -8,13 +8,13 @@ use std::time::Duration;
 use chinwag::Bytes;
 use chinwag::extension::IgnoredFields;
 
-use super::{Borrowed, BoxFuture, Header, LogEnd};
+use super::{BoxFuture, Header, InflightBudget, LogEnd};
 use crate::group::RaftGroup;
-use crate::shards::Callee;
+use crate::shards::MemberClient;
 
 /// The data that a replica of `Replicated` adds to openraft's calls. A member that was started by
 /// [`start`](crate::start) adds none.
-pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
+pub(crate) trait ReplicaHooks<C: RaftGroup>: Send + Sync {
     /// Returns the number of the group, if it has one.
     fn shard(&self) -> Option<u64>;
 
@@ -30,8 +30,8 @@ pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
     /// Returns whether appends must fail, because they would keep the followers from an election.
     fn withholds_appends(&self) -> bool;
 
-    /// Returns the account of the bytes in flight that this group shares with others.
-    fn borrowed(&self) -> Arc<Borrowed>;
+    /// Returns the budget of bytes in flight that this group shares with others.
+    fn budget(&self) -> Arc<InflightBudget>;
 
     /// Returns the headers for the next call.
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>>;
@@ -47,7 +47,7 @@ pub(crate) trait Sender<C: RaftGroup>: Send + Sync {
     fn record_refusal(&self, why: &str);
 
     /// Returns the end of the log of `follower`, or `None` if it does not tell.
-    fn ask_for_end(&self, follower: Callee) -> BoxFuture<'_, Option<LogEnd<C>>>;
+    fn ask_for_end(&self, follower: MemberClient) -> BoxFuture<'_, Option<LogEnd<C>>>;
 
     /// Waits until the log reaches the entry with this index.
     fn appended(&self, index: u64) -> BoxFuture<'_, ()>;

@@ -27,12 +27,12 @@ use openraft::errors::RPCError;
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::LogIdOf;
 
-use super::batch::Batch;
-use super::window::{Flight, Window};
-use super::{Answer, BoxFuture, Peer, Sender, unreachable};
+use super::batch::AppendBatch;
+use super::window::{InflightBatch, InflightWindow};
+use super::{Answer, BoxFuture, Peer, ReplicaHooks, unreachable};
 use crate::group::RaftGroup;
 use crate::lock;
-use crate::member::Machine;
+use crate::member::Fsm;
 use crate::messages::AppendEntriesResponse;
 
 /// The time for which new entries wait for the answer to the previous batch. A near follower
@@ -47,17 +47,17 @@ const IN_FLIGHT_MAX: usize = 32;
 type Reply<C> = Result<AppendEntriesResponse<C>, RPCError<C>>;
 
 /// One stream of requests to a follower.
-pub(super) struct Pipeline<'a, C: RaftGroup, M: Machine<C>> {
+pub(super) struct Pipeline<'a, C: RaftGroup, M: Fsm<C>> {
     peer: &'a Peer<C, M>,
-    sender: Arc<dyn Sender<C>>,
+    hooks: Arc<dyn ReplicaHooks<C>>,
     /// The source of the requests, until it ends or a request fails.
     requests: Option<BoxStream<'static, AppendEntriesRequest<C>>>,
     /// The rest of a request, which is sent before any other.
-    rest: Option<Batch<C>>,
+    rest: Option<AppendBatch<C>>,
     /// The unanswered requests, in the same order as their `calls`.
     in_flight: VecDeque<Sent<C>>,
     calls: FuturesOrdered<BoxFuture<'a, Reply<C>>>,
-    window: Window,
+    window: InflightWindow,
     has_sent: bool,
     /// The index of the first entry that was not sent.
     next_index: u64,
@@ -71,31 +71,31 @@ struct Sent<C: RaftGroup> {
     prev: Option<LogIdOf<C>>,
     /// The request's last entry, or `prev` if it has none.
     last: Option<LogIdOf<C>>,
-    flight: Flight,
+    flight: InflightBatch,
     /// Whether an earlier request was unanswered when this one was sent.
     may_overtake: bool,
 }
 
-enum Event<C: RaftGroup> {
+enum PipelineEvent<C: RaftGroup> {
     Reply(Reply<C>),
     Request(Option<AppendEntriesRequest<C>>),
-    Rest(Batch<C>),
+    Rest(AppendBatch<C>),
 }
 
-impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
+impl<'a, C: RaftGroup, M: Fsm<C>> Pipeline<'a, C, M> {
     /// Returns the answers to `requests`, in their order, up to the first that is no full success.
     /// openraft then begins another stream after the last confirmed entry.
     pub(super) fn start(
         peer: &'a Peer<C, M>,
-        sender: Arc<dyn Sender<C>>,
+        hooks: Arc<dyn ReplicaHooks<C>>,
         requests: BoxStream<'static, AppendEntriesRequest<C>>,
     ) -> BoxStream<'a, Answer<C>> {
         let kept_window = lock(&peer.kept_window).take();
         let has_sent = kept_window.is_some();
         let pipeline = Self {
             peer,
-            window: kept_window.unwrap_or_else(|| Window::new(sender.borrowed(), peer.id)),
-            sender,
+            window: kept_window.unwrap_or_else(|| InflightWindow::new(hooks.budget(), peer.id)),
+            hooks,
             requests: Some(requests),
             rest: None,
             in_flight: VecDeque::new(),
@@ -115,19 +115,21 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     async fn next_answer(&mut self) -> Option<Answer<C>> {
         while self.requests.is_some() || !self.in_flight.is_empty() {
             match self.next_event().await {
-                Event::Request(Some(request)) if self.is_commit_of_batch(&request) => {
+                PipelineEvent::Request(Some(request)) if self.is_commit_of_batch(&request) => {
                     self.restart();
                 }
-                Event::Request(Some(request)) => match self.peer.encoded(&request.entries).await {
-                    Ok(encoded) => self.send(Batch { request, encoded }),
-                    Err(status) => {
-                        self.end();
-                        return Some(Err(unreachable(status).into()));
+                PipelineEvent::Request(Some(request)) => {
+                    match self.peer.encoded(&request.entries).await {
+                        Ok(encoded) => self.send(AppendBatch { request, encoded }),
+                        Err(status) => {
+                            self.end();
+                            return Some(Err(unreachable(status).into()));
+                        }
                     }
-                },
-                Event::Request(None) => self.requests = None,
-                Event::Rest(rest) => self.send(rest),
-                Event::Reply(reply) => {
+                }
+                PipelineEvent::Request(None) => self.requests = None,
+                PipelineEvent::Rest(rest) => self.send(rest),
+                PipelineEvent::Reply(reply) => {
                     if let Some(answer) = self.answer(reply) {
                         return Some(answer);
                     }
@@ -138,14 +140,14 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
     }
 
     /// Waits for the reply to the oldest request, or for a request that may be sent now.
-    async fn next_event(&mut self) -> Event<C> {
+    async fn next_event(&mut self) -> PipelineEvent<C> {
         let runtime = &self.peer.runtime;
         let count = self.in_flight.len();
         let has_room = count < IN_FLIGHT_MAX && self.window.has_room();
 
         let reply = async {
             let Some(reply) = self.calls.next().await else { return pending().await };
-            Event::Reply(reply)
+            PipelineEvent::Reply(reply)
         };
 
         let request = async {
@@ -154,20 +156,20 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
                 _ => return pending().await,
             };
             if let Some(rest) = self.rest.take() {
-                return Event::Rest(rest);
+                return PipelineEvent::Rest(rest);
             }
 
             if count > 0 {
                 // While a request is unanswered, only new entries are worth another call.
-                self.sender.appended(self.next_index).await;
+                self.hooks.appended(self.next_index).await;
                 if let Some(at) = self.batch_sent_at {
                     runtime.sleep_until(at + BATCH_INTERVAL).await;
                 }
             } else if self.batch_sent_at.is_some() {
                 // The latest batch is confirmed. Its commit waits for entries to travel with.
-                or(self.sender.appended(self.next_index), runtime.sleep(COMMIT_DELAY)).await;
+                or(self.hooks.appended(self.next_index), runtime.sleep(COMMIT_DELAY)).await;
             }
-            Event::Request(requests.next().await)
+            PipelineEvent::Request(requests.next().await)
         };
 
         or(reply, request).await
@@ -180,14 +182,14 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
 
     /// Ends the stream, so that openraft repeats its last request as the first of another.
     fn restart(&mut self) {
-        let unused = Window::new(self.sender.borrowed(), self.peer.id);
+        let unused = InflightWindow::new(self.hooks.budget(), self.peer.id);
         let window = mem::replace(&mut self.window, unused);
         *lock(&self.peer.kept_window) = Some(window);
         self.requests = None;
     }
 
     /// Sends `batch` or its first part, and keeps the rest.
-    fn send(&mut self, mut batch: Batch<C>) {
+    fn send(&mut self, mut batch: AppendBatch<C>) {
         let peer = self.peer;
         let now = peer.runtime.now().mono;
         self.rest = batch.split_off(self.part_len_max(now));
@@ -215,7 +217,7 @@ impl<'a, C: RaftGroup, M: Machine<C>> Pipeline<'a, C, M> {
             return usize::MAX;
         }
 
-        let election_timeout = self.sender.silence_max() / 2;
+        let election_timeout = self.hooks.silence_max() / 2;
         self.window.len_within(election_timeout, now)
     }
 

@@ -1,4 +1,4 @@
-//! [`Search`]: finds the end of a follower's log in few round trips.
+//! [`LogEndSearch`]: finds the end of a follower's log in few round trips.
 //!
 //! openraft first guesses that a follower has all entries of earlier leaders. If that is wrong, or
 //! the call fails, it searches by halves, with a round trip and eight entries for each step. So the
@@ -24,26 +24,26 @@ use openraft::vote::{RaftLeaderId, RaftVote};
 use openraft::{LogIdOptionExt, RaftLogReader};
 
 use super::append::SHORT_LEN_MAX;
-use super::batch::Batch;
+use super::batch::AppendBatch;
 use super::{Answer, BoxFuture, Peer, unreachable};
 use crate::group::RaftGroup;
 use crate::lock;
-use crate::member::Machine;
+use crate::member::Fsm;
 
 /// The id of the last entry in a log, or `None` if the log is empty.
 pub(crate) type LogEnd<C> = Option<LogIdOf<C>>;
 
 /// The knowledge with which a member begins its connections as a leader.
-pub(crate) struct Search<C: RaftGroup> {
+pub(crate) struct LogEndSearch<C: RaftGroup> {
     /// The member's own log.
-    log: tokio::sync::Mutex<Box<dyn Reader<C>>>,
+    log: tokio::sync::Mutex<Box<dyn DynLogReader<C>>>,
     /// The most entries that are added to a request.
     count_max: u64,
     /// For each voter, the end that it has named in the member's latest election.
     ends: Mutex<BTreeMap<u64, LogEnd<C>>>,
 }
 
-impl<C: RaftGroup> Search<C> {
+impl<C: RaftGroup> LogEndSearch<C> {
     pub(crate) fn new(log: impl RaftLogReader<C>, count_max: u64) -> Self {
         Self { log: tokio::sync::Mutex::new(Box::new(log)), count_max, ends: Mutex::default() }
     }
@@ -80,7 +80,7 @@ impl<C: RaftGroup> Search<C> {
 }
 
 /// Sends `request`, which has the first entries on the connection `peer`.
-pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
+pub(super) async fn send<C: RaftGroup, M: Fsm<C>>(
     peer: &Peer<C, M>,
     mut request: AppendEntriesRequest<C>,
 ) -> Answer<C> {
@@ -99,7 +99,7 @@ pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
     }
 
     let encoded = peer.encoded(&request.entries).await.map_err(unreachable)?;
-    let mut batch = Batch { request, encoded };
+    let mut batch = AppendBatch { request, encoded };
 
     // A wrong guess would waste the time of long entries on a thin link.
     let prev = &batch.request.prev_log_id;
@@ -134,8 +134,8 @@ pub(super) async fn send<C: RaftGroup, M: Machine<C>>(
 }
 
 /// Returns the end of the follower's log, if this member can ask for it and gets an answer.
-async fn ask_for_end<C: RaftGroup, M: Machine<C>>(peer: &Peer<C, M>) -> Option<LogEnd<C>> {
-    peer.sender.as_ref()?.ask_for_end(peer.client.clone()?).await
+async fn ask_for_end<C: RaftGroup, M: Fsm<C>>(peer: &Peer<C, M>) -> Option<LogEnd<C>> {
+    peer.hooks.as_ref()?.ask_for_end(peer.client.clone()?).await
 }
 
 /// Returns whether the follower has `confirmed` an entry of the leader with `vote`, and its log has
@@ -159,12 +159,12 @@ fn hint<C: RaftGroup>(end: LogEnd<C>) -> ConflictHint<C> {
 }
 
 /// A reader of a log whose type is unknown.
-trait Reader<C: RaftGroup>: Send {
+trait DynLogReader<C: RaftGroup>: Send {
     /// Returns the entries with these `indices`, or as many as fit into one request.
     fn read(&mut self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<C::Entry>>>;
 }
 
-impl<C: RaftGroup, R: RaftLogReader<C>> Reader<C> for R {
+impl<C: RaftGroup, R: RaftLogReader<C>> DynLogReader<C> for R {
     fn read(&mut self, indices: Range<u64>) -> BoxFuture<'_, io::Result<Vec<C::Entry>>> {
         Box::pin(self.limited_get_log_entries(indices.start, indices.end))
     }

@@ -1,4 +1,4 @@
-//! [`Window`]: the bytes of entries that a leader may have in flight to one follower.
+//! [`InflightWindow`]: the bytes of entries that a leader may have in flight to one follower.
 //!
 //! A far link needs megabytes in flight. On a thin link they would only delay heartbeats and reads,
 //! and their memory would multiply with the shards. So each shard has a small window of its own. It
@@ -23,7 +23,7 @@ use crate::lock;
 /// The bytes in flight below which a shard may always send another batch.
 const OWN_LEN: usize = 256 << 10;
 /// The further bytes that all shards share for one peer. It is Linux's limit for a send buffer.
-const BORROWED_LEN_MAX: usize = 4 << 20;
+const BUDGET_LEN: usize = 4 << 20;
 /// The longest latency that a window covers. A longer one is mostly the wait in a queue.
 const LATENCY_MAX: Duration = Duration::from_millis(300);
 /// The longest wait that a window adds to the latency, and its most multiples of the latency. That
@@ -38,11 +38,11 @@ const RATE_LIFETIME: Duration = Duration::from_secs(1);
 
 /// For each peer, the bytes that all shards have in flight beyond their own windows.
 #[derive(Default)]
-pub(crate) struct Borrowed(Mutex<BTreeMap<u64, usize>>);
+pub(crate) struct InflightBudget(Mutex<BTreeMap<u64, usize>>);
 
-impl Borrowed {
+impl InflightBudget {
     fn has_room(&self, peer: u64) -> bool {
-        lock(&self.0).get(&peer).is_none_or(|len| *len < BORROWED_LEN_MAX)
+        lock(&self.0).get(&peer).is_none_or(|len| *len < BUDGET_LEN)
     }
 
     /// Changes one shard's part from `old` bytes to `new`.
@@ -59,8 +59,8 @@ impl Borrowed {
 }
 
 /// The window of one stream of batches. Dropping it returns the borrowed bytes.
-pub(super) struct Window {
-    borrowed: Arc<Borrowed>,
+pub(super) struct InflightWindow {
+    budget: Arc<InflightBudget>,
     peer: u64,
     in_flight_len: usize,
     /// The shortest time to an answer, since a batch has last been sent alone.
@@ -75,17 +75,17 @@ pub(super) struct Window {
 
 /// A batch in flight.
 #[derive(Clone, Copy)]
-pub(super) struct Flight {
+pub(super) struct InflightBatch {
     sent_at: Instant,
     len: usize,
     /// The bytes of the earlier batches that were unanswered when it was sent.
     pub(super) len_ahead: usize,
 }
 
-impl Window {
-    pub(super) const fn new(borrowed: Arc<Borrowed>, peer: u64) -> Self {
+impl InflightWindow {
+    pub(super) const fn new(budget: Arc<InflightBudget>, peer: u64) -> Self {
         Self {
-            borrowed,
+            budget,
             peer,
             in_flight_len: 0,
             latency: Duration::ZERO,
@@ -101,7 +101,7 @@ impl Window {
             return true;
         }
         let wanted_len = self.rate * self.wanted_time().as_secs_f64();
-        (self.in_flight_len as f64) < wanted_len && self.borrowed.has_room(self.peer)
+        (self.in_flight_len as f64) < wanted_len && self.budget.has_room(self.peer)
     }
 
     /// Returns the bytes that the follower confirms in `time`, or the shard's own window if that is
@@ -115,14 +115,14 @@ impl Window {
         OWN_LEN.max((self.rate * time.as_secs_f64()) as usize)
     }
 
-    pub(super) fn handle_send(&mut self, len: usize, now: Instant) -> Flight {
+    pub(super) fn handle_send(&mut self, len: usize, now: Instant) -> InflightBatch {
         let len_ahead = self.in_flight_len;
         self.set_in_flight_len(len_ahead + len);
-        Flight { sent_at: now, len, len_ahead }
+        InflightBatch { sent_at: now, len, len_ahead }
     }
 
     /// Records that the follower has saved the oldest batch.
-    pub(super) fn handle_success(&mut self, flight: Flight, now: Instant) {
+    pub(super) fn handle_success(&mut self, flight: InflightBatch, now: Instant) {
         self.set_in_flight_len(self.in_flight_len - flight.len);
         let took = now.since(flight.sent_at);
         if flight.len == 0 || took.is_zero() {
@@ -166,11 +166,11 @@ impl Window {
 
     fn set_in_flight_len(&mut self, len: usize) {
         let old = std::mem::replace(&mut self.in_flight_len, len);
-        self.borrowed.replace(self.peer, old.saturating_sub(OWN_LEN), len.saturating_sub(OWN_LEN));
+        self.budget.replace(self.peer, old.saturating_sub(OWN_LEN), len.saturating_sub(OWN_LEN));
     }
 }
 
-impl Drop for Window {
+impl Drop for InflightWindow {
     fn drop(&mut self) {
         self.clear();
     }

@@ -26,8 +26,8 @@ use openraft::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::replica::Shared;
-use super::state::{AnyMachine, AnyTypes, ApplyTimer, Summary};
+use super::replica::ReplicaShared;
+use super::state::{AnyMachine, AnyTypes, ApplyTimer, SnapshotSummary};
 use crate::log::{CodecFns, StoredSnapshot, decode, encode};
 use crate::network::SyncFuture;
 use crate::{OnNode, RaftGroup, RedbLog, StateMachine};
@@ -72,7 +72,7 @@ pub struct Machine<S: StateMachine> {
     /// snapshot would lose the state.
     codec: CodecFns<S::Snapshot>,
     /// The replica that runs this machine, or `None` under [`start`](crate::start).
-    replica: Option<Arc<Shared>>,
+    replica: Option<Arc<ReplicaShared>>,
     /// Present if `replica` is.
     timer: Option<ApplyTimer>,
     /// The codec with which it loads a long command from the log. Present if `replica` is.
@@ -147,13 +147,13 @@ impl<S: StateMachine> Machine<S> {
 
 /// Returns the machine with which `replica` runs openraft.
 pub(crate) fn machine_of(
-    replica: Arc<Shared>,
+    replica: Arc<ReplicaShared>,
     state: AnyMachine,
     runtime: NodeRuntime,
 ) -> Machine<AnyMachine> {
-    let timer = ApplyTimer::new(runtime, replica.gate.clone());
-    let machine = Machine::with_codec(state, replica.log.clone(), replica.shell.snapshots);
-    let entries = Some(replica.shell.entries);
+    let timer = ApplyTimer::new(runtime, replica.write_queue.clone());
+    let machine = Machine::with_codec(state, replica.log.clone(), replica.vtable.snapshots);
+    let entries = Some(replica.vtable.entries);
     Machine { replica: Some(replica), timer: Some(timer), entries, ..machine }
 }
 
@@ -263,7 +263,7 @@ pub struct SnapshotBuilder<S: StateMachine> {
     pub(crate) meta: SnapshotMetaOf<Types<S>>,
     log: RedbLog,
     codec: CodecFns<S::Snapshot>,
-    replica: Option<Arc<Shared>>,
+    replica: Option<Arc<ReplicaShared>>,
 }
 
 impl<S: StateMachine> SnapshotBuilder<S> {
@@ -302,7 +302,7 @@ impl<S: StateMachine> RaftSnapshotBuilder<Types<S>> for SnapshotBuilder<S> {
 #[inline(never)]
 fn save<'a>(
     log: &'a RedbLog,
-    replica: Option<&'a Shared>,
+    replica: Option<&'a ReplicaShared>,
     meta: &'a SnapshotMetaOf<AnyTypes>,
     data: Bytes,
 ) -> SyncFuture<'a, io::Result<()>> {
@@ -312,7 +312,7 @@ fn save<'a>(
 
         let Some((replica, last)) = replica.zip(meta.last_log_id) else { return Ok(()) };
         replica.metrics.snapshots.add(is_new.into());
-        let summary = log.unblock(move || Summary::of(&data)).await;
+        let summary = log.unblock(move || SnapshotSummary::of(&data)).await;
         replica.snapshots.saved(last.index, summary);
         replica.identity.learn_from(last.into()).await
     })

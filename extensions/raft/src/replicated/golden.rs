@@ -11,14 +11,14 @@ use chinwag_tokio::Node;
 use openraft::{EntryPayload, Vote};
 
 use super::bridge::{Proposal, Types};
-use super::history::Claim;
+use super::history::GroupClaim;
 use super::replica::{Replica, Shards};
-use super::state::shell::services::Named;
-use super::state::{Shell, Snapshots, Summary};
+use super::state::vtable::services::NamedService;
+use super::state::{SnapshotSummary, Snapshots, Vtable};
 use super::wire::{
     Ballot, Ids, LOADING, OVERLOADED, Outcome, Position, Probe, ProbeAnswer, Report,
 };
-use crate::log::{Mark, encode};
+use crate::log::{MetadataKey, encode};
 use crate::{RedbLog, Replicated, Settings, StateMachine, verbatim};
 
 /// The id of the group in the files of c5a69bc1.
@@ -80,7 +80,9 @@ where
 
 #[test]
 fn the_methods_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
-    chinwag::messages::check_layouts::<Named<History, Replica>>("src/replicated/service.layouts")
+    chinwag::messages::check_layouts::<NamedService<History, Replica>>(
+        "src/replicated/service.layouts",
+    )
 }
 
 #[test]
@@ -149,18 +151,18 @@ fn an_append_with_commands_is_read_as_plain_cbor_too() {
     let (request, saved) =
         verbatim::unpack::<Types<History>>(&body, CborCodec::decode).expect("decoded");
 
-    let shell = Shell::of::<History>();
-    let plain = shell.decode_append(encode(&request).expect("encoded")).expect("decoded");
+    let vtable = Vtable::of::<History>();
+    let plain = vtable.decode_append(encode(&request).expect("encoded")).expect("decoded");
     let entry = plain.entries.into_iter().nth(1).expect("it has two entries");
-    assert_eq!((shell.entries.encode)(entry).expect("encoded"), saved[1]);
+    assert_eq!((vtable.entries.encode)(entry).expect("encoded"), saved[1]);
 }
 
 #[test]
 fn headers_are_written_alike() {
     let snapshots = Snapshots::new(None);
-    snapshots.saved(16, Summary::of(&encode(&vec![1_u64, 2, 3]).expect("encoded")));
-    let claims = [Claim::NoneYet, Claim::Unsaved(1 << 39), Claim::Saved(1 << 39)];
-    let headers = claims.map(Claim::header).into_iter().chain(snapshots.header());
+    snapshots.saved(16, SnapshotSummary::of(&encode(&vec![1_u64, 2, 3]).expect("encoded")));
+    let claims = [GroupClaim::NoneYet, GroupClaim::Unsaved(1 << 39), GroupClaim::Saved(1 << 39)];
+    let headers = claims.map(GroupClaim::header).into_iter().chain(snapshots.header());
     let lines = Vec::from_iter(headers.map(|(key, value)| format!("{key}: {value:02x?}\n")));
     assert_eq!(lines.concat().as_bytes(), read("c5a69bc1", "headers.txt"));
 }
@@ -221,7 +223,7 @@ async fn assert_continues(replicas: &[(Node, Replicated<History>)]) {
 }
 
 /// The files hold the commands as a snapshot and later entries. Replica 3 had lost its file after
-/// command 9, so it also has the mark of its admission.
+/// command 9, so it also has the metadata of its bootstrap.
 async fn continue_on_the_files_of(release: &str, id: u64) {
     let folder = copy_logs(release, &[1, 2, 3]);
     let replicas = start_group(folder.path(), Settings::default()).await;
@@ -261,7 +263,7 @@ async fn a_stopped_group_of_each_release_continues() {
 }
 
 /// The file of the only voter was copied during a checkpoint, so its commands are only in the two
-/// halves of its journal.
+/// segments of its journal.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_continues_on_an_unclosed_file() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -301,13 +303,13 @@ async fn a_shard_continues_on_its_files_and_answers_the_calls_of_the_release() {
     let call = read("cf7fada8", "shard.txt");
     let call = Vec::from_iter(str::from_utf8(&call).expect("text").lines());
     let [service, key, value] = call[..] else { panic!("{call:?}") };
-    assert_eq!(Named::<History, Shards>::NAME, service);
+    assert_eq!(NamedService::<History, Shards>::NAME, service);
     let value = Vec::from_iter(value.split(' ').map(|byte| byte.parse().expect("a byte")));
     let client = replicas[0].0.client::<crate::shards::AnyService>(2).timeout(PATIENCE);
     let client = client.header(key, &value).expect("it fits");
     let answer = client
         .request::<Probe>(&Cbor::new(()))
-        .service_name(Named::<History, Shards>::NAME)
+        .service_name(NamedService::<History, Shards>::NAME)
         .send()
         .await
         .expect("answered")
@@ -329,5 +331,5 @@ async fn a_learner_reads_its_file_without_a_voter() {
 async fn the_mark_of_a_replica_that_awaits_a_founder_is_read() {
     let folder = copy_logs("cf7fada8", &[5]);
     let log = RedbLog::open(folder.path().join("5.redb")).await.expect("it opens");
-    assert_eq!(log.mark(Mark::AwaitsFounder).expect("read"), Some(true));
+    assert_eq!(log.metadata(MetadataKey::AwaitsFounder).expect("read"), Some(true));
 }

@@ -1,15 +1,14 @@
 //! [`Replicated`]: a [`StateMachine`] on Raft, behind one handle.
 //!
 //! ```text
-//!   Replicated --> handle ~~~> replica --> gate --> openraft --> bridge, state --> StateMachine
+//!   Replicated --> handle ~~~> replica --> queue --> openraft --> bridge, state --> StateMachine
 //!
 //!   leadership: whether a replica is ready, and goes on leading    once: writes that can repeat
-//!   history: founding, admission, rivals, backups and recovery     wire, peers: calls of replicas
+//!   history: founding, bootstrap, rivals, backups and recovery     wire, peers: calls of replicas
 //! ```
 
 pub mod bridge;
 mod error;
-mod gate;
 #[cfg(test)]
 mod golden;
 mod handle;
@@ -20,6 +19,7 @@ mod name;
 mod once;
 mod peers;
 mod replica;
+mod request_queue;
 mod settings;
 mod state;
 mod wire;
@@ -44,10 +44,10 @@ pub use self::machine::StateMachine;
 pub use self::once::{Once, Sessions};
 use self::peers::{Origin, Peers};
 pub(crate) use self::replica::Replica;
-use self::replica::{Life, Shared, Signals};
+use self::replica::{ReplicaShared, ReplicaTask, Signals};
 pub use self::settings::Settings;
 pub(crate) use self::state::AnyTypes;
-use self::state::{AnyMachine, Shell};
+use self::state::{AnyMachine, Vtable};
 pub use self::wire::Report;
 use self::wire::{Ids, Read, Write};
 use crate::RedbLog;
@@ -136,7 +136,7 @@ impl<S: StateMachine> Replicated<S> {
     ) -> Result<Self, ReplicaError> {
         let state = AnyMachine::new(state);
         let (router, signals) =
-            spawn_replica(Shell::of::<S>(), node, ids(voters), log, state, settings)?;
+            spawn_replica(Vtable::of::<S>(), node, ids(voters), log, state, settings)?;
         signals.until_started().await?;
         Ok(Self::new(router, Some(signals)))
     }
@@ -278,14 +278,14 @@ impl<S: StateMachine> fmt::Debug for Replicated<S> {
 
 /// Adds the service of a replica to `node`, and spawns its task. Returns the parts of its handle.
 fn spawn_replica(
-    shell: &'static Shell,
+    vtable: &'static Vtable,
     node: &Node,
     voters: Ids,
     log: RedbLog,
     state: AnyMachine,
     settings: Settings,
 ) -> Result<(Arc<Router>, Arc<Signals>), ReplicaError> {
-    let config = settings.config(shell.names.unnumbered)?;
+    let config = settings.config(vtable.names.unnumbered)?;
     let may_found = settings.may_found != Some(false);
     if voters.is_empty() && may_found {
         let why = "a group needs at least one voter; to join one, use `may_found(false)`";
@@ -298,13 +298,13 @@ fn spawn_replica(
 
     let would_found = may_found && voters.contains(&node.id().get());
     let founder_ids = if would_found { voters.clone() } else { Ids::new() };
-    let shared = Shared::new(shell, node, log.clone(), settings, metrics, founder_ids);
+    let shared = ReplicaShared::new(vtable, node, log.clone(), settings, metrics, founder_ids);
     let name = shared.name;
     let series = GroupMetrics::of(node, name).map_err(invalid)?;
 
     // Adding the service is the last step that can fail, so no error has to undo it.
     let replica = Arc::new(Replica::new(run, voters.clone(), shared));
-    (shell.add_service)(node, replica.clone())?;
+    (vtable.add_service)(node, replica.clone())?;
 
     let condition = node.condition(format!("raft {name}"));
     condition.set_grace(Grace::Usual);
@@ -313,12 +313,12 @@ fn spawn_replica(
     let signals = Arc::new(Signals { shard_condition, ..Signals::default() });
 
     // The router holds the replica weakly, because the handle goes on as a client after its end.
-    let peers = Peers::new(Origin::Node(node.downgrade()), shell.names, name.shard);
+    let peers = Peers::new(Origin::Node(node.downgrade()), vtable.names, name.shard);
     let router = Arc::new(Router::new(peers, voters.clone(), Arc::downgrade(&replica)));
     let operator = Arc::new(Operator(router.clone()));
     node.parts().add(format!("raft {name}"), &operator);
 
-    let life = Life {
+    let task = ReplicaTask {
         node: node.downgrade(),
         replica,
         voters,
@@ -328,7 +328,7 @@ fn spawn_replica(
         condition,
         _operator: operator,
     };
-    node.spawn(life.run(state, config, series));
+    node.spawn(task.run(state, config, series));
     Ok((router, signals))
 }
 

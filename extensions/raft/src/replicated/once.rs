@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 pub use self::handle::Sessions;
 use self::outputs::{Outputs, SavedOutput};
 pub(crate) use self::slots::Slots;
-use self::table::{SavedTable, SessionId, Table, Verdict, WriteId};
+use self::table::{SavedTable, SessionId, SessionTable, WriteId, WriteVerdict};
 use crate::StateMachine;
 
 /// The default of [`Once::outputs_len_max`]. It is the default limit of a message.
@@ -40,14 +40,14 @@ const OUTPUTS_LEN_DEFAULT: usize = 16 << 20;
 /// outermost type, so put wrappers of your own inside this one.
 pub struct Once<S> {
     state: S,
-    table: Table,
+    table: SessionTable,
     outputs: Outputs,
 }
 
 impl<S> Once<S> {
     /// Wraps the state before the first command.
     pub fn new(state: S) -> Self {
-        Self { state, table: Table::default(), outputs: Outputs::new(OUTPUTS_LEN_DEFAULT) }
+        Self { state, table: SessionTable::default(), outputs: Outputs::new(OUTPUTS_LEN_DEFAULT) }
     }
 
     /// Sets the bytes of encoded outputs that this replica saves to answer repeated writes. The
@@ -65,18 +65,18 @@ impl<S: StateMachine> Once<S> {
     /// Applies `command`, unless the table shows that this attempt must not be applied.
     fn write(&mut self, id: WriteId, command: S::Command) -> SessionReply<S::Output> {
         match self.table.record(id) {
-            Verdict::New { tick, previous } => {
+            WriteVerdict::New { tick, previous } => {
                 let output = self.state.apply(command);
                 // A slot carries one write at a time, so no caller waits for its previous output.
                 self.outputs.remove(previous);
                 self.outputs.save(tick, &output);
                 SessionReply::Output(output)
             }
-            Verdict::Repeated { tick } => {
+            WriteVerdict::Repeated { tick } => {
                 self.outputs.get(tick).map_or(SessionReply::NoOutput, SessionReply::Output)
             }
-            Verdict::Late => SessionReply::NoOutput,
-            Verdict::UnknownSession => SessionReply::UnknownSession,
+            WriteVerdict::Late => SessionReply::NoOutput,
+            WriteVerdict::UnknownSession => SessionReply::UnknownSession,
         }
     }
 }
@@ -119,7 +119,7 @@ impl<S: StateMachine> StateMachine for Once<S> {
 
     fn restore(&mut self, snapshot: Self::Snapshot) {
         self.state.restore(snapshot.state);
-        self.table = Table::from(snapshot.table);
+        self.table = SessionTable::from(snapshot.table);
         self.outputs.restore(snapshot.outputs);
     }
 }

@@ -6,11 +6,11 @@ use chinwag::cluster::WeakNode;
 use chinwag::messages::Cbor;
 use chinwag::{Code, Guest, Members, NodeRuntime, Status};
 
-use super::history::Claim;
+use super::history::GroupClaim;
 use super::replica::RaftMember;
 use super::wire::{Ids, Probe, ProbeAnswer};
 use crate::service::owned;
-use crate::shards::{Callee, ServiceNames};
+use crate::shards::{MemberClient, ServiceNames};
 
 /// The number of random members that one round asks in addition to the known voters, which may all
 /// have been replaced.
@@ -49,18 +49,18 @@ impl Peers {
         Self::new(Origin::Node(member.node.clone()), member.names, member.shard)
     }
 
-    pub(crate) fn client(&self, id: u64) -> Result<Callee, Status> {
+    pub(crate) fn client(&self, id: u64) -> Result<MemberClient, Status> {
         let client = match &self.origin {
             Origin::Node(node) => node.upgrade().ok_or_else(ended)?.client(id),
             Origin::Guest(guest) => guest.client(id),
         };
-        Ok(Callee::new(client, self.names, self.shard))
+        Ok(MemberClient::new(client, self.names, self.shard))
     }
 
     pub(crate) async fn probe(&self, id: u64, timeout: Duration) -> Result<ProbeAnswer, Status> {
         let mut client = self.client(id)?.urgent().timeout(timeout);
         if let Some(group) = self.group {
-            let (key, value) = Claim::Saved(group).header();
+            let (key, value) = GroupClaim::Saved(group).header();
             client = client.header(key, &value)?;
         }
         client.call_method::<Probe>(&Cbor::new(())).await.map(owned)

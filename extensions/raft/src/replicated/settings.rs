@@ -12,10 +12,10 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// openraft's default range of election timeouts here, in milliseconds. The lower bound limits the
 /// time for a vote. The upper bound is the leader's lease, which limits the round trip of writes.
 const RANGE_DEFAULT: (u64, u64) = (650, 850);
-/// The default silence after which a follower stands. It forgives a pause of a second that begins
-/// just before a heartbeat, which comes every 300 to 317 ms. openraft would wait for the lease and
-/// a random time of the range, at least 1.5 s.
-const STAND_AFTER_DEFAULT: Duration = Duration::from_millis(1_320);
+/// The default silence after which a follower campaigns. It forgives a pause of a second that
+/// begins just before a heartbeat, which comes every 300 to 317 ms. openraft would wait for the
+/// lease and a random time of the range, at least 1.5 s.
+const CAMPAIGN_AFTER_DEFAULT: Duration = Duration::from_millis(1_320);
 
 /// The settings of a replica, for [`Replicated::start_with`](crate::Replicated::start_with).
 #[derive(Clone, Copy, Debug, Default)]
@@ -117,7 +117,7 @@ impl Settings {
     pub(crate) fn timing(self) -> Timing {
         let mut timing = Timing::new(self.election_timeout.unwrap_or(TIMEOUT_DEFAULT));
         if self.election_timeout.is_none() {
-            timing.stand_after = Some(STAND_AFTER_DEFAULT);
+            timing.campaign_after = Some(CAMPAIGN_AFTER_DEFAULT);
         }
         timing
     }

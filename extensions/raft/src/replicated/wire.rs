@@ -82,14 +82,14 @@ impl<K: Method> Method for Verbatim<K> {
 
 /// The kinds of requests to a leader, which wait in different places.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum RequestKind {
     Write,
     Read,
     Report,
     Other,
 }
 
-impl Kind {
+impl RequestKind {
     pub(crate) fn of<K: Method>() -> Self {
         match K::NAME {
             Write::<AnyMachine>::NAME => Self::Write,
@@ -136,7 +136,7 @@ pub struct Report {
 /// Replicas compare the text, so it must not change.
 pub(crate) const LOADING: &str = "its log to be read";
 
-/// A replica's answer to a probe: its admission, its role and the progress of its log.
+/// A replica's answer to a probe: its bootstrap, its role and the progress of its log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ProbeAnswer {
     /// A random number that identifies this run, which is one lifetime of the replica from start to
@@ -210,7 +210,7 @@ impl ProbeAnswer {
     /// Returns whether the replica leads the group of `other`, and knows all its changes of voters.
     pub(crate) fn leads_past(&self, other: Progress) -> bool {
         let last = self.progress.and_then(|progress| progress.last);
-        let other_reach = other.last.max(other.floor);
+        let other_reach = other.last.max(other.watermark);
         self.leads && self.is_in(other.group) && last >= other_reach
     }
 
@@ -228,12 +228,14 @@ pub(crate) fn is_outgoing(id: u64, sets: &[Ids]) -> bool {
     matches!(sets, [old, new] if old.contains(&id) && !new.contains(&id))
 }
 
-/// The vote of a replica, the id of its last entry, and its floor (see `Member::floor`).
+/// The vote of a replica, the id of its last entry, and its vote watermark (see
+/// `Member::watermark`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) vote: Ballot,
     pub(crate) last: Option<Position>,
-    pub(crate) floor: Option<Position>,
+    #[serde(rename = "floor")]
+    pub(crate) watermark: Option<Position>,
     /// The id of the replica's group, if it has saved one.
     pub(crate) group: Option<u64>,
     /// The last entry that the replica knows as committed.

@@ -8,11 +8,11 @@ use chinwag::server::{Handler, StreamHandler};
 use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Status};
 use openraft::Snapshot;
 
-use super::{RaftService, admit, failed, owned};
+use super::{RaftService, check_caller, failed, owned};
 use crate::group::RaftGroup;
-use crate::member::{Machine, Member};
+use crate::member::{Fsm, Member};
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayStand,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, CborBytes, Install, MayCampaign,
     PreVote, Transfer, Vote,
 };
 #[cfg(feature = "redb")]
@@ -93,7 +93,7 @@ macro_rules! handlers {
         impl<$($generics)*> Handler<Vote<$c>> for $service {
             async fn handle(&self, cx: &Context, request: Request<Vote<$c>>) -> Reply<Vote<$c>> {
                 let member = self.member_for(cx)?;
-                let request = member.admit_candidate(cx, owned(request)).await?;
+                let request = member.check_candidate(cx, owned(request)).await?;
                 member.raft.vote(request).await.map(Cbor::new).map_err(failed)
             }
         }
@@ -101,7 +101,7 @@ macro_rules! handlers {
         impl<$($generics)*> Handler<PreVote<$c>> for $service {
             async fn handle(&self, cx: &Context, body: Request<PreVote<$c>>) -> Reply<PreVote<$c>> {
                 let member = self.member_for(cx)?;
-                let request = member.admit_candidate(cx, owned(body)).await?;
+                let request = member.check_candidate(cx, owned(body)).await?;
                 member.raft.pre_vote(request).await.map(Cbor::new).map_err(failed)
             }
         }
@@ -114,20 +114,20 @@ macro_rules! handlers {
             ) -> Reply<Transfer<$c>> {
                 let raft = &self.member_for(cx)?.raft;
                 self.prepare_transfer(&request)?;
-                admit(cx)?;
+                check_caller(cx)?;
                 raft.handle_transfer_leader(owned(request)).await.map(Cbor::new).map_err(failed)
             }
         }
 
-        impl<$($generics)*> Handler<MayStand> for $service {
-            async fn handle(&self, cx: &Context, _: Cbor<()>) -> Reply<MayStand> {
+        impl<$($generics)*> Handler<MayCampaign> for $service {
+            async fn handle(&self, cx: &Context, _: Cbor<()>) -> Reply<MayCampaign> {
                 Ok(Cbor::new(self.member_for(cx)?.would_lead()))
             }
         }
     };
 }
 
-handlers!(impl[C: RaftGroup, M: Machine<C>] Member<C, M>, C);
+handlers!(impl[C: RaftGroup, M: Fsm<C>] Member<C, M>, C);
 #[cfg(feature = "redb")]
 handlers!(impl[] Replica, AnyTypes);
 

@@ -12,7 +12,7 @@ use futures_lite::future::poll_once;
 use tokio::sync::Notify;
 
 use super::{Executor, OpenLog};
-use crate::log::tables::{self, Change, Database, Slot, StoredSnapshot};
+use crate::log::tables::{self, Change, Database, SnapshotSlot, StoredSnapshot};
 
 /// A sync that lasts until the test ends it.
 #[derive(Debug, Default)]
@@ -76,7 +76,8 @@ async fn a_read_does_not_block_its_thread_and_sees_a_truncation_whole() {
     // The first part of a snapshot extends the file, as a checkpoint can.
     let snapshot = StoredSnapshot { end: 1, meta: Bytes::new(), data: vec![0; 1 << 20].into() };
     let saver = log.clone();
-    let saved = tokio::spawn(async move { saver.save_copy(Slot::Snapshot, snapshot).await });
+    let saved =
+        tokio::spawn(async move { saver.save_copy(SnapshotSlot::Snapshot, snapshot).await });
     stall.has_begun.notified().await;
     let mut read = pin!(log.entries(0..3, usize::MAX));
     let early = poll_once(&mut read).await;

@@ -7,8 +7,8 @@ const BATCH_LEN: u32 = 64 << 10;
 /// Keeps the windows of `shards` full for a minute, on one link with `bandwidth` bytes a second and
 /// an endless queue. Returns the most bytes that were in flight.
 fn peak_len(shards: usize, bandwidth: u32, round_trip_ms: u64) -> usize {
-    let borrowed = Arc::<Borrowed>::default();
-    let mut windows = Vec::from_iter((0..shards).map(|_| Window::new(borrowed.clone(), 2)));
+    let budget = Arc::<InflightBudget>::default();
+    let mut windows = Vec::from_iter((0..shards).map(|_| InflightWindow::new(budget.clone(), 2)));
     let mut flights = VecDeque::new();
     let mut now = Instant::ZERO;
     let mut link_free_at = now;
@@ -33,7 +33,7 @@ fn peak_len(shards: usize, bandwidth: u32, round_trip_ms: u64) -> usize {
         windows[shard].handle_success(flight, now);
     }
     drop(windows);
-    assert!(lock(&borrowed.0).is_empty(), "all borrowed bytes are returned");
+    assert!(lock(&budget.0).is_empty(), "all borrowed bytes are returned");
     peak
 }
 
@@ -52,7 +52,7 @@ fn a_far_link_is_filled_and_its_queue_stays_short() {
 #[test]
 fn all_shards_together_borrow_no_more_than_one() {
     for shards in [1, 16] {
-        assert_eq!(peak_len(shards, 100_000_000, 150), shards * OWN_LEN + BORROWED_LEN_MAX);
+        assert_eq!(peak_len(shards, 100_000_000, 150), shards * OWN_LEN + BUDGET_LEN);
     }
 }
 
@@ -60,8 +60,8 @@ fn all_shards_together_borrow_no_more_than_one() {
 fn a_rate_lengthens_parts_only_for_a_second_after_an_answer_has_checked_it() {
     const SECOND: Duration = Duration::from_secs(1);
     let at = |ms| Instant::ZERO + Duration::from_millis(ms);
-    let mut window = Window::new(Arc::default(), 2);
-    let confirm = |window: &mut Window, len, sent_ms, answered_ms| {
+    let mut window = InflightWindow::new(Arc::default(), 2);
+    let confirm = |window: &mut InflightWindow, len, sent_ms, answered_ms| {
         let flight = window.handle_send(len, at(sent_ms));
         window.handle_success(flight, at(answered_ms));
     };

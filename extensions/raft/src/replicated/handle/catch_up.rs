@@ -14,7 +14,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::SetOnce;
 use tokio::task::unconstrained;
 
-use super::finder::{Found, pause_after};
+use super::finder::{FoundLeader, pause_after};
 use super::router::Router;
 use super::stale::{NO_COPY, member_with_copy, no_replica, refusal};
 use crate::network::BoxFuture;
@@ -96,7 +96,7 @@ async fn read_index(router: &Arc<Router>) -> Result<Position, Status> {
 /// The rounds of one handle and its clones. One runs at a time, so that the number of callers does
 /// not affect the rate of probes.
 #[derive(Default)]
-pub(super) struct Rounds {
+pub(super) struct ReadIndexRounds {
     /// The result of the round that has callers, but has not begun.
     next: Mutex<Option<RoundResult>>,
     /// The lock held during a round.
@@ -129,7 +129,7 @@ async fn wait_and_run(router: Arc<Router>, result: RoundResult) {
     if let Some(leader) = router.finder.trusted() {
         entry = confirmed_entry(&router, leader).await;
         match entry {
-            Some(_) => router.finder.confirm(Found { leader, is_foreign: false }),
+            Some(_) => router.finder.confirm(FoundLeader { leader, is_foreign: false }),
             None => router.finder.forget(leader),
         }
     }

@@ -1,4 +1,4 @@
-//! [`Finder`]: knows the leader of one group, or searches for it.
+//! [`LeaderFinder`]: knows the leader of one group, or searches for it.
 //!
 //! All requests of a handle share one search, so their number does not affect the rate of probes.
 //! The search is a task, and so outlives the request that has begun it.
@@ -34,7 +34,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// One handle's knowledge of the leader of a group.
-pub(crate) struct Finder {
+pub(crate) struct LeaderFinder {
     peers: Arc<Peers>,
     /// The voters that the program passed when it made the handle.
     pub(crate) named: Ids,
@@ -46,11 +46,11 @@ pub(crate) struct Finder {
     /// Set when the local replica leaves, and most voters have left.
     abandoned: Abandoned,
     known: Mutex<Known>,
-    running: Mutex<Weak<Search>>,
+    running: Mutex<Weak<LeaderSearch>>,
 }
 
 /// One search for the leader. Its task owns it.
-struct Search {
+struct LeaderSearch {
     began: Instant,
     /// The time at which the latest request has begun to wait for it.
     joined_at: Mutex<Instant>,
@@ -87,16 +87,16 @@ impl Denials {
 
 /// The result of a search, of which each waiting request has a clone. tokio's `watch` would wake
 /// them in a random order, so that a simulation could not be repeated.
-type SearchResult = Arc<SetOnce<Option<Result<Found, Status>>>>;
+type SearchResult = Arc<SetOnce<Option<Result<FoundLeader, Status>>>>;
 
-impl Search {
+impl LeaderSearch {
     fn is_awaited(&self) -> bool {
         Arc::strong_count(&self.found) > 1
     }
 }
 
 /// Wakes the requests if the node ends and drops the task.
-impl Drop for Search {
+impl Drop for LeaderSearch {
     fn drop(&mut self) {
         let _may_have_ended = self.found.set(None);
     }
@@ -115,21 +115,21 @@ pub(crate) type Reasons = BTreeMap<u64, String>;
 
 /// The node that a search has found to lead.
 #[derive(Clone, Copy)]
-pub(crate) struct Found {
+pub(crate) struct FoundLeader {
     pub(crate) leader: u64,
     /// Whether its group has had none of the handle's [`Founders`]. It is probed for each request.
     pub(crate) is_foreign: bool,
 }
 
-enum Finding {
-    Leader(Found),
+enum ProbeOutcome {
+    Leader(FoundLeader),
     /// A probed node has reported these voters, and the search did not know all of them.
     Voters(Ids),
     /// Most voters refuse this caller.
     Denied(Status),
 }
 
-impl Finder {
+impl LeaderFinder {
     pub(crate) fn new(peers: Arc<Peers>, named: Ids, local: Weak<Replica>) -> Self {
         let shared = local.upgrade().map(|replica| replica.shared.clone());
         let founders = shared.as_ref().map(|shared| shared.founders.clone()).unwrap_or_default();
@@ -154,12 +154,12 @@ impl Finder {
 
     /// Returns whether this node leaves, and most voters have left.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.abandoned.is_so()
+        self.abandoned.is_set()
     }
 
     /// Waits until the leader is known. Returns `None` if this node has ended or is abandoned, and
     /// an error if the group refuses this caller.
-    pub(crate) async fn leader(self: &Arc<Self>) -> Option<Result<Found, Status>> {
+    pub(crate) async fn leader(self: &Arc<Self>) -> Option<Result<FoundLeader, Status>> {
         let abandoned = async {
             self.abandoned.wait().await;
             None
@@ -167,9 +167,9 @@ impl Finder {
         if self.is_abandoned() { None } else { or(self.find(), abandoned).await }
     }
 
-    async fn find(self: &Arc<Self>) -> Option<Result<Found, Status>> {
+    async fn find(self: &Arc<Self>) -> Option<Result<FoundLeader, Status>> {
         if let Some(leader) = self.trusted() {
-            return Some(Ok(Found { leader, is_foreign: false }));
+            return Some(Ok(FoundLeader { leader, is_foreign: false }));
         }
 
         while !self.peers.runtime.has_ended() {
@@ -182,14 +182,14 @@ impl Finder {
     }
 
     /// Records that a node has just answered as the leader.
-    pub(crate) fn confirm(&self, found: Found) {
+    pub(crate) fn confirm(&self, found: FoundLeader) {
         let leader = self.trust(found);
         lock(&self.known).leader = leader;
     }
 
     /// Returns the value of [`Known::leader`] after `found` has answered. A foreign leader is not
     /// kept, so that each request probes it.
-    fn trust(&self, found: Found) -> Option<(u64, Instant)> {
+    fn trust(&self, found: FoundLeader) -> Option<(u64, Instant)> {
         if found.is_foreign { None } else { Some((found.leader, self.now())) }
     }
 
@@ -221,7 +221,7 @@ impl Finder {
         }
 
         let found = SearchResult::default();
-        let search = Arc::new(Search {
+        let search = Arc::new(LeaderSearch {
             began: now,
             joined_at: Mutex::new(now),
             found: found.clone(),
@@ -236,7 +236,7 @@ impl Finder {
     }
 
     /// Runs `search` until it finds the leader, or is no longer needed.
-    async fn run(self: Arc<Self>, search: Arc<Search>) {
+    async fn run(self: Arc<Self>, search: Arc<LeaderSearch>) {
         if let Some(replica) = self.dependent_replica() {
             replica.shared.leadership().contact.search_began = Some(search.began);
         }
@@ -254,7 +254,7 @@ impl Finder {
     }
 
     /// Waits until neither a request nor the local replica needs `search`.
-    async fn until_unneeded(&self, search: &Search) {
+    async fn until_unneeded(&self, search: &LeaderSearch) {
         loop {
             self.peers.runtime.sleep(IDLE_PAUSE).await;
 
@@ -278,7 +278,7 @@ impl Finder {
     }
 
     /// Searches until it finds the leader, or is refused. Returns `None` if this node has ended.
-    async fn search(&self, search: &Search) -> Option<Result<Found, Status>> {
+    async fn search(&self, search: &LeaderSearch) -> Option<Result<FoundLeader, Status>> {
         let (mut voters, mut round_time) = self.first_round();
         // If none of these voters is a live member, the first round asks other members too.
         let mut looks_further = !self.peers.sees_any(&voters);
@@ -296,9 +296,9 @@ impl Finder {
             let first = async { select_all(asked).await.0 };
             let finding = self.peers.runtime.timeout(round_time, first).await;
             match finding {
-                Ok(Finding::Leader(leader)) => return Some(Ok(leader)),
-                Ok(Finding::Denied(status)) => return Some(Err(status)),
-                Ok(Finding::Voters(more)) => voters.extend(more),
+                Ok(ProbeOutcome::Leader(leader)) => return Some(Ok(leader)),
+                Ok(ProbeOutcome::Denied(status)) => return Some(Err(status)),
+                Ok(ProbeOutcome::Voters(more)) => voters.extend(more),
                 // The round has found no leader, so the voters may all have been replaced.
                 Err(_) => {
                     // A distant voter that admits this caller may have missed a short first round.
@@ -341,7 +341,7 @@ impl Finder {
 
     /// Probes the node `id` repeatedly, until it is the leader or reports voters that are not in
     /// `voters`. If it is not in `voters` itself, each probe goes to another random member.
-    async fn keep_asking(&self, mut id: u64, voters: &Ids, search: &Search) -> Finding {
+    async fn keep_asking(&self, mut id: u64, voters: &Ids, search: &LeaderSearch) -> ProbeOutcome {
         loop {
             // A request can time out before the first probe ends, and then needs a reason too.
             if voters.contains(&id) {
@@ -358,12 +358,12 @@ impl Finder {
             let reason = match probed {
                 Ok(answer) if self.is_of_rival(&answer) => "it is in another group".into(),
                 Ok(answer) if answer.leads => {
-                    return Finding::Leader(self.record_leader(id, &answer));
+                    return ProbeOutcome::Leader(self.record_leader(id, &answer));
                 }
                 Ok(answer) => {
                     let theirs = answer.all_voters();
                     if !theirs.is_subset(voters) {
-                        return Finding::Voters(theirs);
+                        return ProbeOutcome::Voters(theirs);
                     }
                     match answer.progress {
                         Some(_) => "it is no leader with a majority".into(),
@@ -376,7 +376,7 @@ impl Finder {
                     let mut denials = lock(&search.denials);
                     denials.by_node.insert(id, status);
                     if let Some(status) = denials.of_majority(voters) {
-                        return Finding::Denied(status);
+                        return ProbeOutcome::Denied(status);
                     }
                     reason
                 }
@@ -391,13 +391,13 @@ impl Finder {
 
             self.pause(search).await;
             if self.peers.runtime.has_ended() {
-                return Finding::Voters(Ids::new());
+                return ProbeOutcome::Voters(Ids::new());
             }
         }
     }
 
     /// Records that the node `id` has answered a probe as the leader, and returns it as found.
-    fn record_leader(&self, id: u64, answer: &ProbeAnswer) -> Found {
+    fn record_leader(&self, id: u64, answer: &ProbeAnswer) -> FoundLeader {
         let voters = answer.all_voters();
         let own_group = self.group.get().copied();
         self.founders.observe(answer, own_group);
@@ -407,7 +407,7 @@ impl Finder {
         let is_other_group = answer.group().is_some_and(|group| Some(group) != own_group);
         let is_foreign = self.founders.are_missing_from(&voters)
             && (self.founders.are_awaited() || is_other_group);
-        let found = Found { leader: id, is_foreign };
+        let found = FoundLeader { leader: id, is_foreign };
 
         let leader = self.trust(found);
         *lock(&self.known) = Known { leader, voters };
@@ -427,7 +427,7 @@ impl Finder {
     }
 
     /// Waits until the next probe is due.
-    async fn pause(&self, search: &Search) {
+    async fn pause(&self, search: &LeaderSearch) {
         let idle_end = self.now() + IDLE_PAUSE;
         loop {
             let elapsed = self.now().since(search.began);

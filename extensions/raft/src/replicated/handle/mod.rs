@@ -9,5 +9,5 @@ mod watch;
 
 pub(super) use self::finder::pause_after;
 pub(super) use self::operator::Operator;
-pub(super) use self::router::{Router, Routers, is_passing};
+pub(super) use self::router::{Router, Routers, is_transient};
 pub use self::watch::Watcher;

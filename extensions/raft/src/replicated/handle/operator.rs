@@ -28,7 +28,7 @@ impl Part for Operator {
         status.voters = answer.voters;
 
         // A replica that has lost its file is of no use until it has copied the log again.
-        let lacks_log = answer.progress.is_none_or(|progress| progress.last < progress.floor);
+        let lacks_log = answer.progress.is_none_or(|progress| progress.last < progress.watermark);
         if lacks_log || shared.is_outside() || shared.is_disk_hung(now) {
             status.missing.insert(id);
         }

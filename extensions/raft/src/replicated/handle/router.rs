@@ -1,8 +1,8 @@
 //! [`Router`]: sends a request to the leader, and tries it again where that is safe.
 //!
-//! A request first waits for its *turn* at a *gate*, which limits the requests that one handle has
-//! in flight. The [`Finder`] then names the leader. A *refusal* is a node's reason for not serving
-//! the request, which the final error lists.
+//! A request first waits in a [`RequestQueue`], which limits the requests that one handle has
+//! in flight. The [`LeaderFinder`] then names the leader. A *refusal* is a node's reason for not
+//! serving the request, which the final error lists.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -19,21 +19,21 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::task::unconstrained;
 
-use super::catch_up::Rounds;
-use super::finder::{Finder, Found, ROUND_TIME, Reasons, pause_after};
+use super::catch_up::ReadIndexRounds;
+use super::finder::{FoundLeader, LeaderFinder, ROUND_TIME, Reasons, pause_after};
 use crate::network::BoxFuture;
-use crate::replicated::gate::{Gate, Limit};
 use crate::replicated::name::GroupName;
 use crate::replicated::once::Slots;
 use crate::replicated::peers::{Peers, ended};
 use crate::replicated::replica::{Replica, check_voter_count};
+use crate::replicated::request_queue::{Limit, RequestQueue};
 use crate::replicated::state::AnyValue;
-use crate::replicated::state::shell::NeededField;
+use crate::replicated::state::vtable::NeededField;
 use crate::replicated::wire::{
-    Describe, Ids, Kind, OVERLOADED, Outcome, Report, SetVoters, Verbatim,
+    Describe, Ids, OVERLOADED, Outcome, Report, RequestKind, SetVoters, Verbatim,
 };
 use crate::service::owned;
-use crate::shards::Callee;
+use crate::shards::MemberClient;
 use crate::{harmless, lock};
 
 /// The time that a replaced leader gets to answer the requests that it has accepted.
@@ -76,22 +76,22 @@ impl Routers {
 /// Sends the requests of a handle to the leader of one group.
 pub(crate) struct Router {
     pub(crate) peers: Arc<Peers>,
-    pub(super) finder: Arc<Finder>,
-    pub(super) rounds: Rounds,
-    writes: Arc<Gate>,
+    pub(super) finder: Arc<LeaderFinder>,
+    pub(super) rounds: ReadIndexRounds,
+    writes: Arc<RequestQueue>,
     /// The queue for reads, if the group is a shard.
-    reads: Option<Arc<Gate>>,
+    reads: Option<Arc<RequestQueue>>,
     passing_reads: Semaphore,
     /// The free slots of the handle's sessions, if the group runs [`Once`](crate::Once).
     pub(crate) slots: Slots,
 }
 
 /// A request to the leader, without the types of its method.
-struct Request<'a> {
-    kind: Kind,
+struct LeaderRequest<'a> {
+    kind: RequestKind,
     is_idempotent: bool,
     /// Sends the request, or these bytes in its place.
-    send: &'a (dyn Fn(Callee, Option<Bytes>) -> Attempt<'a> + Sync),
+    send: &'a (dyn Fn(MemberClient, Option<Bytes>) -> Attempt<'a> + Sync),
     encode: &'a (dyn Fn() -> Result<Vec<u8>, CodecError> + Sync),
     needed_field: NeededField,
 }
@@ -101,15 +101,15 @@ type Attempt<'a> = BoxFuture<'a, Result<Outcome<AnyValue>, Status>>;
 
 impl Router {
     pub(crate) fn new(peers: Peers, named: Ids, local: Weak<Replica>) -> Self {
-        let gate = |count_max| Gate::new(peers.runtime.clone(), Limit::Count(count_max));
+        let queue = |count_max| RequestQueue::new(peers.runtime.clone(), Limit::Count(count_max));
         let is_shard = peers.shard.is_some();
-        let writes = gate(if is_shard { SHARD_REQUESTS_MAX } else { WRITES_MAX });
-        let reads = if is_shard { Some(gate(SHARD_REQUESTS_MAX)) } else { None };
+        let writes = queue(if is_shard { SHARD_REQUESTS_MAX } else { WRITES_MAX });
+        let reads = if is_shard { Some(queue(SHARD_REQUESTS_MAX)) } else { None };
         let passing_reads = Semaphore::new(PASSING_READS_MAX);
 
         let peers = Arc::new(peers);
-        let finder = Arc::new(Finder::new(peers.clone(), named, local));
-        let rounds = Rounds::default();
+        let finder = Arc::new(LeaderFinder::new(peers.clone(), named, local));
+        let rounds = ReadIndexRounds::default();
         Self { peers, finder, rounds, writes, reads, passing_reads, slots: Slots::default() }
     }
 
@@ -149,7 +149,7 @@ impl Router {
         Q: Serialize + DeserializeOwned + Send + Sync + 'static,
         T: Serialize + DeserializeOwned + Send + Sync + 'static,
     {
-        let send = |leader: Callee, bytes: Option<Bytes>| -> Attempt<'_> {
+        let send = |leader: MemberClient, bytes: Option<Bytes>| -> Attempt<'_> {
             Box::pin(async move {
                 let reply = match bytes {
                     Some(bytes) => leader.call_method::<Verbatim<K>>(&bytes.into()).await?,
@@ -158,8 +158,8 @@ impl Router {
                 Ok(owned(reply).map(AnyValue::new))
             })
         };
-        let request = Request {
-            kind: Kind::of::<K>(),
+        let request = LeaderRequest {
+            kind: RequestKind::of::<K>(),
             is_idempotent: K::IDEMPOTENT,
             send: &send,
             encode: &|| CborCodec::encode(&**request),
@@ -189,18 +189,18 @@ impl Router {
     #[inline(never)]
     fn route_boxed<'a>(
         &'a self,
-        request: Request<'a>,
+        request: LeaderRequest<'a>,
         began: Instant,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<AnyValue, Status>> {
         Box::pin(unconstrained(self.route(request, began, timeout)))
     }
 
-    /// Waits for a turn, and then calls the leader until the request succeeds, must not be
+    /// Waits in the queue, and then calls the leader until the request succeeds, must not be
     /// repeated, or runs out of time. The error says whether any attempt may have run.
     async fn route(
         &self,
-        request: Request<'_>,
+        request: LeaderRequest<'_>,
         began: Instant,
         timeout: Duration,
     ) -> Result<AnyValue, Status> {
@@ -208,11 +208,11 @@ impl Router {
         let deadline = began + timeout;
         let mut may_have_run = false;
 
-        // The request keeps its turn through all its attempts.
-        let turn = match self.gate(request.kind) {
-            Some(gate) => {
-                let turn = gate.enter(0, deadline.since(self.now())).await;
-                Some(turn.ok_or_else(|| self.no_turn(began, timeout))?)
+        // The request keeps its permit through all its attempts.
+        let guards = match self.queue(request.kind) {
+            Some(queue) => {
+                let guards = queue.enter(0, deadline.since(self.now())).await;
+                Some(guards.ok_or_else(|| self.timed_out_in_queue(began, timeout))?)
             }
             None => None,
         };
@@ -223,7 +223,7 @@ impl Router {
             }
 
             let found = self.peers.runtime.timeout_at(deadline, self.finder.leader()).await;
-            let Found { leader, is_foreign } = match found {
+            let FoundLeader { leader, is_foreign } = match found {
                 Ok(Some(Ok(found))) if self.now() < deadline => found,
                 Ok(Some(Err(denial))) => break denial,
                 _ if self.peers.runtime.has_ended() => break ended(),
@@ -240,22 +240,22 @@ impl Router {
             let call = self.attempt(&request, leader, deadline);
             let reason = match or(call, self.replaced(leader, request.kind)).await {
                 Ok(Outcome::Done(value)) => {
-                    self.finder.confirm(Found { leader, is_foreign });
-                    if let Some(turn) = turn {
-                        turn.caller.finish();
+                    self.finder.confirm(FoundLeader { leader, is_foreign });
+                    if let Some(guards) = guards {
+                        guards.caller.finish();
                     }
                     return Ok(value);
                 }
                 Ok(Outcome::Refused(why)) => break Status::never_ran(Code::AppError, why),
                 // The node does lead, so a search would find no better one.
                 Ok(Outcome::NotNow(why)) if why == OVERLOADED => {
-                    self.finder.confirm(Found { leader, is_foreign });
+                    self.finder.confirm(FoundLeader { leader, is_foreign });
                     let why = format!("the leader, node {leader}, has not begun the write: {why}");
                     break Status::never_ran(Code::Overloaded, why);
                 }
                 Ok(Outcome::NotNow(why)) => why,
                 Ok(Outcome::Ignores(_)) => "its program has changed".into(),
-                Err(status) if !is_passing(status.code) => break explained(status, leader),
+                Err(status) if !is_transient(status.code) => break explained(status, leader),
                 // A leader that answers other requests is only busy, so no search is needed.
                 Err(status) if self.is_busy(leader, &status, began) => {
                     // A busy leader gets the request again only if it has certainly not run. That
@@ -292,19 +292,19 @@ impl Router {
         Err(if may_have_run { failure.having_run() } else { failure })
     }
 
-    /// Returns the gate at which requests of this kind wait for their turn, if they have one.
-    fn gate(&self, kind: Kind) -> Option<&Arc<Gate>> {
+    /// Returns the queue in which requests of this kind wait, if they have one.
+    fn queue(&self, kind: RequestKind) -> Option<&Arc<RequestQueue>> {
         match kind {
-            Kind::Write => Some(&self.writes),
-            Kind::Read => self.reads.as_ref(),
-            Kind::Report | Kind::Other => None,
+            RequestKind::Write => Some(&self.writes),
+            RequestKind::Read => self.reads.as_ref(),
+            RequestKind::Report | RequestKind::Other => None,
         }
     }
 
     /// Sends `request` to `leader`, and again if the leader ignores only harmless fields.
     async fn attempt(
         &self,
-        request: &Request<'_>,
+        request: &LeaderRequest<'_>,
         leader: u64,
         deadline: Instant,
     ) -> Result<Outcome<AnyValue>, Status> {
@@ -338,7 +338,7 @@ impl Router {
     /// the room of heartbeats and leases.
     async fn call(
         &self,
-        request: &Request<'_>,
+        request: &LeaderRequest<'_>,
         bytes: Option<Bytes>,
         checksum: Option<u64>,
         leader: u64,
@@ -348,7 +348,7 @@ impl Router {
         let client = self.peers.client(leader)?.header(key, &value)?;
         let remaining = deadline.since(self.now());
 
-        if matches!(request.kind, Kind::Read | Kind::Report)
+        if matches!(request.kind, RequestKind::Read | RequestKind::Report)
             && let Ok(_permit) = self.passing_reads.try_acquire()
         {
             let call = (request.send)(client.timeout(remaining.max(LONG_TIMEOUT)), bytes);
@@ -364,8 +364,8 @@ impl Router {
             && self.finder.answering_since(began) == Some(leader)
     }
 
-    /// Returns the error of a request that has waited at its gate until its deadline.
-    fn no_turn(&self, began: Instant, timeout: Duration) -> Status {
+    /// Returns the error of a request that has waited in its queue until its deadline.
+    fn timed_out_in_queue(&self, began: Instant, timeout: Duration) -> Status {
         if self.peers.runtime.has_ended() {
             return ended();
         }
@@ -396,7 +396,7 @@ impl Router {
 
     /// Waits until a node other than `leader` leads, and then returns an error for the call that
     /// `leader` has not answered. A read can be repeated, and so gets no [`GRACE_TIME`].
-    async fn replaced<T>(&self, leader: u64, kind: Kind) -> Result<T, Status> {
+    async fn replaced<T>(&self, leader: u64, kind: RequestKind) -> Result<T, Status> {
         loop {
             self.peers.runtime.sleep(GRACE_TIME).await;
 
@@ -417,7 +417,7 @@ impl Router {
             }
 
             // The old leader may still answer, which spares the caller an unknown outcome.
-            if !matches!(kind, Kind::Read) {
+            if !matches!(kind, RequestKind::Read) {
                 let since = silent_since.unwrap_or_else(|| self.now());
                 self.peers.runtime.sleep_until(since + GRACE_TIME).await;
             }
@@ -432,7 +432,7 @@ impl Router {
 }
 
 /// Returns whether a failure is temporary or specific to one node, so that a retry may succeed.
-pub(crate) fn is_passing(code: Code) -> bool {
+pub(crate) fn is_transient(code: Code) -> bool {
     use Code::*;
     matches!(
         code,

@@ -72,13 +72,13 @@ pub(super) async fn member_with_copy(router: &Router) -> Result<Arc<RaftMember>,
         }
 
         if let Some(member) = replica.member.get() {
-            if member.floor.is_some() && replica.shared.founders.are_awaited() {
+            if member.watermark.is_some() && replica.shared.founders.are_awaited() {
                 return Err(replica.shared.founders.refusal(router.name()));
             }
 
-            // A new replica has its copy once it has applied the entries up to its floor.
+            // A new replica has its copy once it has applied the entries up to its vote watermark.
             let applied = member.raft.watch_apply_progress().get();
-            let has_copy = applied.index() > Some(0) && applied >= member.floor;
+            let has_copy = applied.index() > Some(0) && applied >= member.watermark;
             if has_copy {
                 return Ok(member.clone());
             }

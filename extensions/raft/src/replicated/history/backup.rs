@@ -17,7 +17,7 @@ use tokio::task::unconstrained;
 
 use super::owner::Owner;
 use super::recovery::{BackupError, last_of};
-use crate::log::{Files, Mark, encode};
+use crate::log::{Files, MetadataKey, encode};
 use crate::network::BoxFuture;
 use crate::replicated::bridge::stored;
 use crate::replicated::handle::Router;
@@ -28,7 +28,7 @@ use crate::replicated::wire::{Ids, ProbeAnswer};
 use crate::{Replicated, StateMachine};
 
 /// The time that a backup waits for the node's earlier ones, whose disk or reader may hang.
-const TURN_TIMEOUT: Duration = Duration::from_secs(600);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl<S: StateMachine> Replicated<S> {
     /// Writes the state of this node's replica to the new file `path`, and returns the index of the
@@ -60,18 +60,18 @@ pub(crate) fn backup(
         let member = replica.member.get().ok_or(BackupError::NoReplica)?;
         let runtime = member.node.runtime();
 
-        let survey = Survey::until_leader(&replica, member).await;
-        let Some(leader) = survey.leader() else {
-            return Err(match survey.foreign_leader {
+        let round = ProbeRound::until_leader(&replica, member).await;
+        let Some(leader) = round.leader() else {
+            return Err(match round.foreign_leader {
                 Some(leader) => BackupError::OtherGroup { leader },
                 None => BackupError::NoMajority,
             });
         };
         check(&replica, member, leader).await?;
 
-        let turn = take_turn(member, &runtime).await?;
-        // Work on a blocking thread cannot be cancelled, so a task holds the turn until it ends.
-        let written = runtime.spawn(write(replica.clone(), path, turn));
+        let permit = acquire_permit(member, &runtime).await?;
+        // Work on a blocking thread cannot be cancelled, so a task holds the permit until it ends.
+        let written = runtime.spawn(write(replica.clone(), path, permit));
         match written.await {
             Ok(backup) => backup,
             Err(JoinError::Panicked) => {
@@ -82,15 +82,15 @@ pub(crate) fn backup(
     }))
 }
 
-/// Waits until the node's earlier backups have ended, for at most [`TURN_TIMEOUT`].
-async fn take_turn(
+/// Waits until the node's earlier backups have ended, for at most [`PERMIT_TIMEOUT`].
+async fn acquire_permit(
     member: &RaftMember,
     runtime: &NodeRuntime,
-) -> Result<OwnedMutexGuard<Turn>, BackupError> {
-    let lock = member.node.upgrade().map(|node| node.parts().shared::<Mutex<Turn>>());
-    let turn = lock.ok_or(BackupError::NoReplica)?.lock_owned();
-    match runtime.timeout(TURN_TIMEOUT, turn).await {
-        Ok(turn) => Ok(turn),
+) -> Result<OwnedMutexGuard<BackupPermit>, BackupError> {
+    let lock = member.node.upgrade().map(|node| node.parts().shared::<Mutex<BackupPermit>>());
+    let permit = lock.ok_or(BackupError::NoReplica)?.lock_owned();
+    match runtime.timeout(PERMIT_TIMEOUT, permit).await {
+        Ok(permit) => Ok(permit),
         Err(_) if runtime.has_ended() => Err(BackupError::NoReplica),
         Err(_) => Err(BackupError::Busy),
     }
@@ -98,15 +98,15 @@ async fn take_turn(
 
 /// The right to hold a backup in memory. Each node has one.
 #[derive(Default)]
-struct Turn;
+struct BackupPermit;
 
-/// The bytes of a backup, which keep the node's turn until they are sent and freed.
-struct Image {
+/// The bytes of a backup, which keep the node's permit until they are sent and freed.
+struct BackupImage {
     bytes: Bytes,
-    _turn: OwnedMutexGuard<Turn>,
+    _permit: OwnedMutexGuard<BackupPermit>,
 }
 
-impl AsRef<[u8]> for Image {
+impl AsRef<[u8]> for BackupImage {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -116,7 +116,7 @@ impl AsRef<[u8]> for Image {
 async fn write(
     replica: Arc<Replica>,
     path: Option<PathBuf>,
-    turn: OwnedMutexGuard<Turn>,
+    permit: OwnedMutexGuard<BackupPermit>,
 ) -> Result<Backup, BackupError> {
     let member = replica.member.get().ok_or(BackupError::NoReplica)?;
     let log = &replica.shared.log;
@@ -127,46 +127,46 @@ async fn write(
     let last = last_of(&copy.meta)?;
     let data = copy.encode().await?;
 
-    // The mark `Backup` keeps a replica from starting on this file.
+    // The record `Backup` keeps a replica from starting on this file.
     let shared = &replica.shared;
-    let owner = Owner::new(shared.shell, shared.name, member.node.runtime().id());
-    let marks = vec![
-        (Mark::Backup, encode(&true)?),
-        (Mark::Owner, encode(&owner)?),
-        (Mark::Purged, encode(&last)?),
+    let owner = Owner::new(shared.vtable, shared.name, member.node.runtime().id());
+    let metadata = vec![
+        (MetadataKey::Backup, encode(&true)?),
+        (MetadataKey::Owner, encode(&owner)?),
+        (MetadataKey::Purged, encode(&last)?),
     ];
     let snapshot = stored(&copy.meta, data)?;
 
     let mut backup = Backup::default();
     backup.index = last.index;
     if let Some(path) = path {
-        Files::of(log).create_backup(path, marks, snapshot).await?;
+        Files::of(log).create_backup(path, metadata, snapshot).await?;
     } else {
-        let bytes = log.image(marks, snapshot).await?;
-        backup.file = Bytes::from_owner(Image { bytes, _turn: turn });
+        let bytes = log.image(metadata, snapshot).await?;
+        backup.file = Bytes::from_owner(BackupImage { bytes, _permit: permit });
     }
     Ok(backup)
 }
 
 /// The answers to one round of probes.
-struct Survey {
+struct ProbeRound {
     /// The answers of this replica and of others of its group, by their ids.
     answers: BTreeMap<u64, ProbeAnswer>,
     /// A node that leads another group of the same name.
     foreign_leader: Option<u64>,
 }
 
-impl Survey {
-    /// Repeats the survey for a while if it finds no leader. An election may be under way, or this
+impl ProbeRound {
+    /// Repeats the round for a while if it finds no leader. An election may be under way, or this
     /// node may not have joined yet.
     async fn until_leader(replica: &Replica, member: &RaftMember) -> Self {
         let runtime = member.node.runtime();
         let deadline = runtime.now().mono + replica.shared.timing.silence_max;
         loop {
             let is_last = runtime.now().mono >= deadline;
-            let survey = Self::take(replica, member).await;
-            if is_last || survey.leader().is_some() {
-                return survey;
+            let round = Self::take(replica, member).await;
+            if is_last || round.leader().is_some() {
+                return round;
             }
             runtime.sleep(replica.shared.timing.silence_max / 20).await;
         }
@@ -179,25 +179,25 @@ impl Survey {
         let shared = &replica.shared;
         let voters = replica.voters();
         let answers = BTreeMap::from([(peers.runtime.id().get(), replica.answer())]);
-        let mut survey = Self { answers, foreign_leader: None };
+        let mut round = Self { answers, foreign_leader: None };
 
         let others = &Ids::from_iter(peers.live()) - &voters;
         for ids in [voters, others] {
             let probe = |id| async move { (id, peers.probe(id, shared.timing.silence_max).await) };
             let mut probes: FuturesUnordered<_> = ids.into_iter().map(probe).collect();
-            while survey.leader().is_none()
+            while round.leader().is_none()
                 && let Some((id, answer)) = probes.next().await
             {
                 match answer {
                     Ok(answer) if answer.is_in(shared.identity.saved()) => {
-                        survey.answers.insert(id, answer);
+                        round.answers.insert(id, answer);
                     }
-                    Ok(answer) if answer.leads => survey.foreign_leader = Some(id),
+                    Ok(answer) if answer.leads => round.foreign_leader = Some(id),
                     _ => {}
                 }
             }
         }
-        survey
+        round
     }
 
     /// Returns the answer of a leader, if a majority has answered with its vote. Its own word is

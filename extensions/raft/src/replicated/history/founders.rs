@@ -15,7 +15,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SetOnce;
 
 use crate::RedbLog;
-use crate::log::Mark;
+use crate::log::MetadataKey;
 use crate::replicated::name::GroupName;
 use crate::replicated::replica::RaftMember;
 use crate::replicated::wire::{Ids, ProbeAnswer};
@@ -64,10 +64,10 @@ impl Founders {
         }
     }
 
-    /// Reads from `log` whether an earlier run has ended the wait. A log with entries and no mark
-    /// is a founder's, or was written by release 0.1.5 or earlier.
+    /// Reads from `log` whether an earlier run has ended the wait. A log with entries and no such
+    /// record is a founder's, or was written by release 0.1.5 or earlier.
     pub(crate) fn load(&self, log: &RedbLog, has_entries: bool) -> io::Result<()> {
-        let saved = log.mark::<bool>(Mark::AwaitsFounder)?;
+        let saved = log.metadata::<bool>(MetadataKey::AwaitsFounder)?;
         let awaits = saved.unwrap_or(!has_entries);
         if !awaits {
             let _may_be_set = self.was_voter.set(());
@@ -79,10 +79,10 @@ impl Founders {
     /// this before it can receive entries.
     pub(crate) async fn save(&self, log: &RedbLog) -> io::Result<()> {
         let awaits = self.are_awaited();
-        if self.ids.is_empty() || log.mark(Mark::AwaitsFounder)? == Some(awaits) {
+        if self.ids.is_empty() || log.metadata(MetadataKey::AwaitsFounder)? == Some(awaits) {
             return Ok(());
         }
-        log.save_mark(Mark::AwaitsFounder, awaits).await
+        log.save_metadata(MetadataKey::AwaitsFounder, awaits).await
     }
 
     /// Ends the wait when the replica's own log names a founder, and saves that it has ended.
@@ -102,8 +102,9 @@ impl Founders {
         let observed = async { *self.was_voter.wait().await };
         or(observed, in_log).await;
 
-        // Only a replica that has joined an existing group has a floor, and saves the mark.
-        if member.floor.is_some() {
+        // Only a replica that has joined an existing group has a vote watermark, and saves the
+        // record.
+        if member.watermark.is_some() {
             self.save(log).await?;
         }
         pending().await

@@ -1,4 +1,4 @@
-//! [`Identity`]: the id that tells a group from another group of the same name.
+//! [`GroupIdentity`]: the id that tells a group from another group of the same name.
 //!
 //! Raft takes two entries with the same term and index for the same entry. So two groups must
 //! share no term: the founders of a group begin at a random term of at least 2^32. The id of a
@@ -13,9 +13,9 @@ use openraft::RaftLogReader;
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
 
 use crate::RedbLog;
-use crate::log::{EntryLog, Mark};
+use crate::log::{EntryLog, MetadataKey};
 use crate::network::Header;
-use crate::replicated::state::{AnyTypes, Shell};
+use crate::replicated::state::{AnyTypes, Vtable};
 use crate::replicated::wire::{LogId, Position};
 
 /// The range of the first term of a new group. It leaves room for any number of elections, also
@@ -25,7 +25,7 @@ const FIRST_TERM_MAX: u64 = 1 << 48;
 /// The bound of the random part by which a recovery raises the term.
 const RECOVERY_STEP_MAX: u64 = 1 << 40;
 
-/// The key of the header that holds a [`Claim`].
+/// The key of the header that holds a [`GroupClaim`].
 const HEADER: &str = "raft group";
 
 /// Returns the term at which a new group begins, given a random number.
@@ -46,7 +46,7 @@ fn id_of(term: u64) -> u64 {
 
 /// The group of the replica that makes a call, as the call's header states it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Claim {
+pub(crate) enum GroupClaim {
     /// The caller has no entry 1.
     NoneYet,
     /// The id that the caller's entry 1 gives. That entry may still be replaced.
@@ -55,7 +55,7 @@ pub(crate) enum Claim {
     Saved(u64),
 }
 
-impl Claim {
+impl GroupClaim {
     /// Returns the claim of a call. Handles and members of [`start`](crate::start) make none.
     pub(crate) fn of(cx: &Context) -> Option<Self> {
         let (kind, rest) = cx.headers().get(HEADER)?.split_first()?;
@@ -79,22 +79,22 @@ impl Claim {
 }
 
 /// The group id of one replica. Once it is saved in the log, it never changes.
-pub(crate) struct Identity {
+pub(crate) struct GroupIdentity {
     log: RedbLog,
     pub(crate) saved: Arc<OnceCell<u64>>,
-    /// See [`Identity::lock_while_unsaved`].
+    /// See [`GroupIdentity::lock_while_unsaved`].
     unsaved: Mutex<()>,
 }
 
-impl Identity {
-    /// Returns an identity without an id. Call [`Identity::load`] before openraft starts.
+impl GroupIdentity {
+    /// Returns an identity without an id. Call [`GroupIdentity::load`] before openraft starts.
     pub(crate) fn new(log: RedbLog) -> Self {
         Self { log, saved: Arc::default(), unsaved: Mutex::new(()) }
     }
 
     /// Reads the id from the log, if the log has one.
     pub(crate) fn load(&self) -> io::Result<()> {
-        if let Some(id) = self.log.mark::<Option<u64>>(Mark::Group)?.flatten() {
+        if let Some(id) = self.log.metadata::<Option<u64>>(MetadataKey::Group)?.flatten() {
             let _is_loaded_once = self.saved.set(id);
         }
         Ok(())
@@ -107,7 +107,7 @@ impl Identity {
 
     /// Saves `id` unless an id is saved already, and waits until one is on the disk.
     pub(crate) async fn save(&self, id: u64) -> io::Result<()> {
-        let save = async || self.log.save_mark(Mark::Group, Some(id)).await.map(|()| id);
+        let save = async || self.log.save_metadata(MetadataKey::Group, Some(id)).await.map(|()| id);
         self.saved.get_or_try_init(save).await.map(drop)
     }
 
@@ -125,31 +125,31 @@ impl Identity {
 
     /// Returns the claim for this replica's calls, or `None` if the replica has no saved id and
     /// has purged entry 1.
-    pub(crate) async fn claim(&self, shell: &Shell) -> io::Result<Option<Claim>> {
+    pub(crate) async fn claim(&self, vtable: &Vtable) -> io::Result<Option<GroupClaim>> {
         if let Some(id) = self.saved() {
-            return Ok(Some(Claim::Saved(id)));
+            return Ok(Some(GroupClaim::Saved(id)));
         }
 
-        let mut log = EntryLog::<AnyTypes>::new(self.log.clone(), shell.entries);
+        let mut log = EntryLog::<AnyTypes>::new(self.log.clone(), vtable.entries);
         let first = log.try_get_log_entries(1..2).await?.pop();
-        let purged = self.log.mark::<LogId>(Mark::Purged)?;
+        let purged = self.log.metadata::<LogId>(MetadataKey::Purged)?;
         let is_purged = purged.is_some_and(|last| last.index >= 1);
 
         Ok(match first {
-            Some(first) => Some(Claim::Unsaved(id_of(first.log_id.leader_id.term))),
+            Some(first) => Some(GroupClaim::Unsaved(id_of(first.log_id.leader_id.term))),
             None if is_purged => None,
-            None => Some(Claim::NoneYet),
+            None => Some(GroupClaim::NoneYet),
         })
     }
 
     /// Returns whether this replica may serve a call with `claim`.
-    pub(crate) fn accepts(&self, claim: Option<Claim>) -> bool {
+    pub(crate) fn accepts(&self, claim: Option<GroupClaim>) -> bool {
         match (self.saved(), claim) {
             // A comparison needs both a saved id and a claim.
             (None, _) | (_, None) => true,
-            (Some(own), Some(Claim::Saved(id) | Claim::Unsaved(id))) => own == id,
+            (Some(own), Some(GroupClaim::Saved(id) | GroupClaim::Unsaved(id))) => own == id,
             // The caller lacks entry 1, which this replica's group has committed.
-            (Some(_), Some(Claim::NoneYet)) => false,
+            (Some(_), Some(GroupClaim::NoneYet)) => false,
         }
     }
 

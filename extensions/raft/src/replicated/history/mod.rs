@@ -1,8 +1,8 @@
 //! The rules that keep a group to one history, through lost disks, wrong files and second
 //! foundings. They protect data, so they always ask their peers afresh.
 
-mod admission;
 mod backup;
+mod bootstrap;
 pub(super) mod cluster_name;
 mod founders;
 mod identity;
@@ -11,10 +11,10 @@ mod recovery;
 mod rivals;
 pub(super) mod witness;
 
-pub(super) use self::admission::{Admission, Applicant, has_history, is_left_out};
 pub(super) use self::backup::backup;
+pub(super) use self::bootstrap::{Bootstrap, EmptyReplica, has_history, is_left_out};
 pub(super) use self::founders::Founders;
-pub(super) use self::identity::{Claim, Identity, first_term};
+pub(super) use self::identity::{GroupClaim, GroupIdentity, first_term};
 pub(super) use self::owner::{Owner, is_other_kind, other_kind};
 pub use self::recovery::{BackupError, Recovered};
-pub(super) use self::rivals::{Rivals, complaint};
+pub(super) use self::rivals::{Rivals, rival_warning};

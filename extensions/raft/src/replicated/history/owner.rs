@@ -7,21 +7,21 @@ use openraft::type_config::alias::VoteOf;
 use serde::{Deserialize, Serialize};
 
 use crate::RedbLog;
-use crate::log::Mark;
+use crate::log::MetadataKey;
 use crate::replicated::name::GroupName;
-use crate::replicated::state::{AnyTypes, Shell};
+use crate::replicated::state::{AnyTypes, Vtable};
 
 /// The end of the saved name of a group that runs `Once`. It is part of the name, because
-/// release 0.1.7 would open a file with a further mark.
+/// release 0.1.7 would open a file with a further metadata record.
 const ONCE_SUFFIX: &str = " in Once (v1)";
 
-/// The value of [`Mark::Owner`]: the saved name of the group, and the id of the node.
+/// The value of [`MetadataKey::Owner`]: the saved name of the group, and the id of the node.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Owner(String, u64);
 
 impl Owner {
-    pub(crate) fn new(shell: &Shell, name: GroupName, node: NodeId) -> Self {
-        let suffix = if shell.is_in_once { ONCE_SUFFIX } else { "" };
+    pub(crate) fn new(vtable: &Vtable, name: GroupName, node: NodeId) -> Self {
+        let suffix = if vtable.is_in_once { ONCE_SUFFIX } else { "" };
         Self(format!("{name}{suffix}"), node.get())
     }
 
@@ -36,11 +36,11 @@ impl Owner {
 }
 
 /// Returns whether `log` was written with `Once` and the state machine lacks it, or the reverse.
-pub(crate) fn is_other_kind(shell: &Shell, log: &RedbLog) -> io::Result<bool> {
-    Ok(match log.mark::<Owner>(Mark::Owner)? {
-        Some(Owner(name, _)) => name.ends_with(ONCE_SUFFIX) != shell.is_in_once,
+pub(crate) fn is_other_kind(vtable: &Vtable, log: &RedbLog) -> io::Result<bool> {
+    Ok(match log.metadata::<Owner>(MetadataKey::Owner)? {
+        Some(Owner(name, _)) => name.ends_with(ONCE_SUFFIX) != vtable.is_in_once,
         // A log with a vote and no owner was written under `crate::start`, which has no sessions.
-        None => shell.is_in_once && log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?.is_some(),
+        None => vtable.is_in_once && log.metadata::<VoteOf<AnyTypes>>(MetadataKey::Vote)?.is_some(),
     })
 }
 

@@ -13,11 +13,11 @@ use openraft::{LogIdOptionExt, Membership, RaftLogReader, StoredMembership};
 
 use super::identity::recovery_term;
 use super::owner::{Owner, is_other_kind, other_kind};
-use crate::log::{EntryLog, Files, Mark, encode};
+use crate::log::{EntryLog, Files, MetadataKey, encode};
 use crate::network::SyncFuture;
 use crate::replicated::bridge::{Machine, stored};
 use crate::replicated::name::GroupName;
-use crate::replicated::state::{AnyMachine, AnyTypes, Shell};
+use crate::replicated::state::{AnyMachine, AnyTypes, Vtable};
 use crate::replicated::wire::{Ballot, Ids, LogId, Position};
 use crate::{LogError, LogFault, RedbLog, Replicated, StateMachine};
 
@@ -171,7 +171,7 @@ impl<S: StateMachine> Replicated<S> {
         let from = from.into();
         let files = Files::Real { source: Some(from.clone()) };
         let state = AnyMachine::new(state);
-        recover(Shell::of::<S>(), files, from, to.into(), node.into(), state, random).await
+        recover(Vtable::of::<S>(), files, from, to.into(), node.into(), state, random).await
     }
 
     /// [`Replicated::recover`] on a disk of the simulator: feature `sim`. `seed` determines the id
@@ -190,13 +190,13 @@ impl<S: StateMachine> Replicated<S> {
     ) -> Result<Recovered, BackupError> {
         let files = Files::Simulated(disk.clone());
         let state = AnyMachine::new(state);
-        recover(Shell::of::<S>(), files, from.into(), to.into(), node.into(), state, seed).await
+        recover(Vtable::of::<S>(), files, from.into(), to.into(), node.into(), state, seed).await
     }
 }
 
 #[inline(never)]
 fn recover(
-    shell: &'static Shell,
+    vtable: &'static Vtable,
     files: Files,
     from: PathBuf,
     to: PathBuf,
@@ -206,17 +206,17 @@ fn recover(
 ) -> SyncFuture<'static, Result<Recovered, BackupError>> {
     Box::pin(async move {
         let log = files.load(from).await.map_err(source_error)?;
-        let name = group_name(shell, &log)?;
-        if is_other_kind(shell, &log)? {
-            return Err(BackupError::OtherKind { needs_once: !shell.is_in_once });
+        let name = group_name(vtable, &log)?;
+        if is_other_kind(vtable, &log)? {
+            return Err(BackupError::OtherKind { needs_once: !vtable.is_in_once });
         }
 
-        let mut copy = replay(shell, state, log.clone()).await?.copy();
+        let mut copy = replay(vtable, state, log.clone()).await?.copy();
         let last = last_of(&copy.meta)?;
         let data = copy.encode().await?;
 
         // The new term is also the id of the new group.
-        let vote = log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?;
+        let vote = log.metadata::<VoteOf<AnyTypes>>(MetadataKey::Vote)?;
         let voted = vote.map_or(0, |vote| vote.leader_id.term);
         let term = recovery_term(voted.max(last.leader_id.term), random);
 
@@ -230,18 +230,19 @@ fn recover(
         // openraft after 0.10.2 refuses an entry of a leader whose saved vote has not won.
         let vote = VoteOf::<AnyTypes>::new_committed(term, node.get());
 
-        // A saved floor, although it is empty, tells the replica that it is admitted already.
-        let marks = vec![
-            (Mark::Owner, encode(&Owner::new(shell, name, node))?),
-            (Mark::Vote, encode(&vote)?),
-            (Mark::Purged, encode(&end)?),
-            (Mark::Group, encode(&Some(term))?),
-            (Mark::Floor, encode(&None::<Position>)?),
+        // A saved vote watermark, although it is empty, tells the replica that it is admitted
+        // already.
+        let metadata = vec![
+            (MetadataKey::Owner, encode(&Owner::new(vtable, name, node))?),
+            (MetadataKey::Vote, encode(&vote)?),
+            (MetadataKey::Purged, encode(&end)?),
+            (MetadataKey::Group, encode(&Some(term))?),
+            (MetadataKey::VoteWatermark, encode(&None::<Position>)?),
         ];
-        let floor = log.mark::<Option<Position>>(Mark::Floor)?.flatten();
-        files.create_log(to, marks, stored(&meta, data)?).await?;
+        let watermark = log.metadata::<Option<Position>>(MetadataKey::VoteWatermark)?.flatten();
+        files.create_log(to, metadata, stored(&meta, data)?).await?;
 
-        let was_catching_up = floor > Some(last.into());
+        let was_catching_up = watermark > Some(last.into());
         Ok(Recovered {
             term: last.leader_id.term,
             index: last.index,
@@ -252,9 +253,9 @@ fn recover(
 }
 
 /// Returns the name of the group that has written `log`. Fails if it is of another state machine.
-fn group_name(shell: &Shell, log: &RedbLog) -> Result<GroupName, BackupError> {
-    let machine = shell.names.unnumbered;
-    let Some(owner) = log.mark::<Owner>(Mark::Owner)? else {
+fn group_name(vtable: &Vtable, log: &RedbLog) -> Result<GroupName, BackupError> {
+    let machine = vtable.names.unnumbered;
+    let Some(owner) = log.metadata::<Owner>(MetadataKey::Owner)? else {
         // The log was written under `crate::start`, which saves no owner and has no shards.
         return Ok(GroupName { machine, shard: None });
     };
@@ -274,15 +275,19 @@ fn source_error(error: LogError) -> BackupError {
 }
 
 /// Restores the witness of `log` into `state`, or else its snapshot, and applies all later entries.
-async fn replay(shell: &Shell, state: AnyMachine, log: RedbLog) -> io::Result<Machine<AnyMachine>> {
-    let mut machine = Machine::with_codec(state, log.clone(), shell.snapshots);
+async fn replay(
+    vtable: &Vtable,
+    state: AnyMachine,
+    log: RedbLog,
+) -> io::Result<Machine<AnyMachine>> {
+    let mut machine = Machine::with_codec(state, log.clone(), vtable.snapshots);
     if let Some(witness) = log.witness().await? {
         machine.restore_saved(witness).await?;
     } else if let Some(snapshot) = log.snapshot().await? {
         machine.restore_saved(snapshot).await?;
     }
 
-    let mut log = EntryLog::<AnyTypes>::new(log, shell.entries);
+    let mut log = EntryLog::<AnyTypes>::new(log, vtable.entries);
     loop {
         let (last_applied, _) = machine.applied_state().await?;
         let next = last_applied.next_index();

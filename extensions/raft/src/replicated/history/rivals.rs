@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use crate::lock;
 use crate::replicated::TARGET;
 use crate::replicated::peers::Peers;
-use crate::replicated::replica::{RaftMember, Shared};
+use crate::replicated::replica::{RaftMember, ReplicaShared};
 use crate::replicated::wire::Ids;
 use crate::runtime::grid;
 
@@ -33,13 +33,13 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 /// The other groups of its name that one replica has met.
 #[derive(Default)]
 pub(crate) struct Rivals {
-    state: Mutex<State>,
-    /// Notified when `State::callers` has grown.
+    state: Mutex<RivalsState>,
+    /// Notified when `RivalsState::callers` has grown.
     was_called: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct RivalsState {
     /// Leaders of other groups that have called this replica as their follower.
     callers: Ids,
     /// Leaders of other groups that have probed this replica.
@@ -86,7 +86,11 @@ impl Rivals {
     }
 
     /// Waits until another group's leader with a majority has called, and returns its id.
-    pub(crate) async fn caller_with_majority(&self, member: &RaftMember, shared: &Shared) -> u64 {
+    pub(crate) async fn caller_with_majority(
+        &self,
+        member: &RaftMember,
+        shared: &ReplicaShared,
+    ) -> u64 {
         let mut logged = Ids::new();
         loop {
             self.was_called.notified().await;
@@ -106,7 +110,7 @@ impl Rivals {
     }
 
     /// Looks for leaders of other groups whenever this replica leads.
-    pub(crate) async fn search(&self, member: &RaftMember, shared: &Shared) -> ! {
+    pub(crate) async fn search(&self, member: &RaftMember, shared: &ReplicaShared) -> ! {
         let peers = Peers::of(member);
         let role = member.raft.server_metrics();
         let mut findings = Findings::default();
@@ -136,12 +140,12 @@ impl Rivals {
     }
 
     /// Records the `rival` that the search sees now, and logs it if the search saw none before.
-    fn set_leader(&self, member: &RaftMember, shared: &Shared, rival: Option<u64>) {
+    fn set_leader(&self, member: &RaftMember, shared: &ReplicaShared, rival: Option<u64>) {
         let before = std::mem::replace(&mut lock(&self.state).leader, rival);
         if let (None, Some(leader)) = (before, rival) {
             let shard = member.shard;
             let group = shared.name.machine;
-            tracing::error!(target: TARGET, group, shard, "{}", complaint(leader));
+            tracing::error!(target: TARGET, group, shard, "{}", rival_warning(leader));
         }
     }
 }
@@ -184,7 +188,7 @@ impl Findings {
 }
 
 /// Returns the text for the log and the readiness of a leader that sees the rival `leader`.
-pub(crate) fn complaint(leader: u64) -> String {
+pub(crate) fn rival_warning(leader: u64) -> String {
     // `chinwag status` looks for the words "leads another group of the same name".
     format!(
         "node {leader} leads another group of the same name, and both accept writes; choose one \
@@ -193,7 +197,7 @@ pub(crate) fn complaint(leader: u64) -> String {
 }
 
 /// Finds out whether the node `id` leads another group with a majority.
-async fn examine(member: &RaftMember, shared: &Shared, id: u64) -> Finding {
+async fn examine(member: &RaftMember, shared: &ReplicaShared, id: u64) -> Finding {
     let mut peers = Peers::of(member);
     peers.group = shared.identity.saved();
 

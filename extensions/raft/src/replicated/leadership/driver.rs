@@ -17,13 +17,15 @@ use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 
 use super::facts::{Facts, Follower};
-use super::messages::{Action, Event, Round};
+use super::messages::{Action, Event, ProbeKind};
 use super::monitor::Monitor;
 use super::timers::Rule;
 use crate::handover::transfer;
 use crate::replicated::TARGET;
 use crate::replicated::peers::Peers;
-use crate::replicated::replica::{Leader, RaftMember, Replica, behind, can_serve, unheard_for};
+use crate::replicated::replica::{
+    Leader, RaftMember, Replica, behind, can_serve, since_quorum_ack,
+};
 use crate::replicated::state::AnyTypes;
 use crate::replicated::wire::{AddLearner, Ids, Position};
 use crate::runtime::grid;
@@ -111,15 +113,15 @@ pub(crate) fn observe(replica: &Replica, member: &RaftMember) -> Facts {
         shard: member.shard,
         own: replica.answer(),
         leader: role.current_leader.is_some().then(|| role.vote.leader_id.into()),
-        tenure: role.state.is_leader().then(|| role.vote.leader_id.into()),
+        elected_with: role.state.is_leader().then(|| role.vote.leader_id.into()),
         can_serve: can_serve(member, &metrics, shared.timing.silence_max),
-        unheard_for: unheard_for(&metrics, &runtime),
+        since_quorum_ack: since_quorum_ack(&metrics, &runtime),
         committed: metrics.local_committed.map(Into::into),
         followers: followers(member, &metrics, &behind, &runtime, now),
         learners: metrics.membership_config.membership().non_write_voter_ids().collect(),
         entries_behind: behind.into_values().max(),
-        is_below_floor: metrics.last_applied < member.floor,
-        may_stand: member.may_stand(),
+        is_below_watermark: metrics.last_applied < member.watermark,
+        may_campaign: member.may_campaign(),
         is_disk_hung: shared.is_disk_hung(now),
         sync_time: shared.log.sync_time(),
         rival: shared.rivals.leader(),
@@ -165,8 +167,8 @@ async fn perform(replica: &Replica, member: &Arc<RaftMember>, rule: Rule, action
     let leader = Leader(member.clone());
 
     match action {
-        Action::Probe(ids, timeout, round) => {
-            probe(replica, &peers, rule, ids, timeout, round).await;
+        Action::Probe(ids, timeout, kind) => {
+            probe(replica, &peers, rule, ids, timeout, kind).await;
             return Event::Probed;
         }
         Action::AwaitEntry(entry) => {
@@ -221,23 +223,23 @@ async fn probe(
     rule: Rule,
     mut ids: Ids,
     timeout: Duration,
-    round: Round,
+    kind: ProbeKind,
 ) {
     // All the nodes that the replica knows may have been replaced, so a search asks others too.
-    if let Round::Search(_) = round {
+    if let ProbeKind::Search(_) = kind {
         ids.extend(peers.sample(&ids));
     }
 
     let ask = |id| async move {
-        match round {
-            Round::Padded => (id, peers.large_probe(id, timeout).await),
-            Round::Small | Round::Search(_) => (id, peers.probe(id, timeout).await),
+        match kind {
+            ProbeKind::Padded => (id, peers.large_probe(id, timeout).await),
+            ProbeKind::Small | ProbeKind::Search(_) => (id, peers.probe(id, timeout).await),
         }
     };
     let mut replies: FuturesUnordered<_> = ids.into_iter().map(ask).collect();
 
     while let Some((id, reply)) = replies.next().await {
-        let is_last = reply.as_ref().is_ok_and(|answer| round.ends_with(answer));
+        let is_last = reply.as_ref().is_ok_and(|answer| kind.ends_with(answer));
         let reply = reply.map_err(|status| status.code);
         replica.shared.leadership().table.handle_reply(peers.runtime.now().mono, rule, id, reply);
         if is_last {

@@ -19,11 +19,11 @@ pub(crate) struct Facts {
     /// The elected leader. openraft keeps naming a dead one until another is elected.
     pub(super) leader: Option<Ballot>,
     /// The ballot with which this replica was elected, if it is the leader.
-    pub(super) tenure: Option<Ballot>,
+    pub(super) elected_with: Option<Ballot>,
     /// Whether the replica leads as a voter, with a majority and an applied entry of its own.
     pub(super) can_serve: bool,
     /// On a leader, the time since a majority has last answered.
-    pub(super) unheard_for: Duration,
+    pub(super) since_quorum_ack: Duration,
     pub(super) committed: Option<Position>,
     /// On a leader, the other replicas that get its log.
     pub(super) followers: BTreeMap<u64, Follower>,
@@ -31,9 +31,9 @@ pub(crate) struct Facts {
     /// The largest number of a leader's entries that any replica has not confirmed.
     pub(crate) entries_behind: Option<u64>,
     /// Whether the replica has yet to apply entries that it may have held before it lost its log.
-    pub(super) is_below_floor: bool,
+    pub(super) is_below_watermark: bool,
     /// Whether the replica may start an election. One that stops or leaves may not.
-    pub(super) may_stand: bool,
+    pub(super) may_campaign: bool,
     /// Whether one transaction of the log has lasted for `stall_max`.
     pub(super) is_disk_hung: bool,
     pub(super) sync_time: Duration,

@@ -69,13 +69,13 @@ pub(crate) struct Leadership {
     timers: Timers,
     pub(super) table: PeerTable,
     pub(crate) contact: Contact,
-    tenure: Tenure,
+    leader_state: LeaderState,
     preferred: Preferred,
     search_interval: Duration,
     verdict: Option<Verdict>,
 }
 
-/// A replica's contact with its group. Its admission and its handle set the public fields too.
+/// A replica's contact with its group. Its bootstrap and its handle set the public fields too.
 #[derive(Default)]
 pub(crate) struct Contact {
     /// The nodes that a search asks beside the voters in the log.
@@ -97,7 +97,7 @@ pub(crate) struct Contact {
 
 /// The state that a leader loses with its term.
 #[derive(Default)]
-struct Tenure {
+struct LeaderState {
     ballot: Option<Ballot>,
     pause: Option<Pause>,
     /// The last committed entry when too many voters were last found missing, or lost a probe.
@@ -111,7 +111,7 @@ struct Tenure {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Pause {
     /// No majority answers. Appends go on, so that an answer can end the pause.
-    Unheard,
+    QuorumLost,
     /// It can commit nothing, while the other voters might. Appends pause too.
     CannotCommit,
 }
@@ -150,11 +150,11 @@ impl Leadership {
         facts: &Facts,
         ended: Option<(Rule, Event)>,
     ) -> Vec<(Rule, Action)> {
-        if self.tenure.ballot != facts.tenure {
-            self.reset_tenure(facts);
+        if self.leader_state.ballot != facts.elected_with {
+            self.reset_leader_state(facts);
         } else if self.has_recovered(facts) || self.has_stood_still(facts.now) {
             // Heartbeats go out again, and the followers get the full time to answer them.
-            self.tenure.pause = None;
+            self.leader_state.pause = None;
             self.timers.set(Rule::Majority, facts.now + self.timing.silence_max);
         }
 
@@ -162,7 +162,7 @@ impl Leadership {
         if let Some((rule, event)) = ended {
             actions.extend(self.step(rule, event, facts));
         }
-        while let Some(rule) = self.timers.begin_due(facts.now, facts.tenure.is_some()) {
+        while let Some(rule) = self.timers.begin_due(facts.now, facts.elected_with.is_some()) {
             self.table.begin_round(rule);
             actions.extend(self.step(rule, Event::Due, facts));
         }
@@ -191,7 +191,7 @@ impl Leadership {
 
     /// Returns the time at which the next rule is due.
     pub(super) fn poll_timeout(&self) -> Instant {
-        let is_elected = self.tenure.ballot.is_some();
+        let is_elected = self.leader_state.ballot.is_some();
         let (deadline, _) = self.timers.next(is_elected).expect("readiness always has a deadline");
         deadline
     }
@@ -202,7 +202,7 @@ impl Leadership {
     }
 
     pub(crate) const fn pause(&self) -> Option<Pause> {
-        self.tenure.pause
+        self.leader_state.pause
     }
 
     /// Returns whether a leader has called within 2 s, or this replica has led with a majority.
@@ -260,8 +260,8 @@ impl Leadership {
     }
 
     /// Forgets the last term as a leader, because this replica was elected or deposed.
-    fn reset_tenure(&mut self, facts: &Facts) {
-        self.tenure = Tenure { ballot: facts.tenure, ..Tenure::default() };
+    fn reset_leader_state(&mut self, facts: &Facts) {
+        self.leader_state = LeaderState { ballot: facts.elected_with, ..LeaderState::default() };
         self.table.forget_laggards();
 
         self.timers.set(Rule::Progress, facts.now);
@@ -272,9 +272,9 @@ impl Leadership {
 
     /// Returns whether the leader is paused, and the cause of the pause is gone.
     fn has_recovered(&self, facts: &Facts) -> bool {
-        match self.tenure.pause {
-            Some(Pause::Unheard) => facts.unheard_for < self.timing.silence_max,
-            Some(Pause::CannotCommit) => facts.committed > self.tenure.blocked_at,
+        match self.leader_state.pause {
+            Some(Pause::QuorumLost) => facts.since_quorum_ack < self.timing.silence_max,
+            Some(Pause::CannotCommit) => facts.committed > self.leader_state.blocked_at,
             None => false,
         }
     }
@@ -282,7 +282,8 @@ impl Leadership {
     /// Returns whether this process has stood still, so that it has sent no heartbeats that the
     /// followers could have answered. A leader must try one before it counts as unheard.
     fn has_stood_still(&self, now: Instant) -> bool {
-        self.tenure.pause.is_none() && now.since(self.poll_timeout()) >= self.timing.silence_max / 2
+        self.leader_state.pause.is_none()
+            && now.since(self.poll_timeout()) >= self.timing.silence_max / 2
     }
 
     /// Runs one step of `rule`. Returns its action, or sets its timer.

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use crate::replicated::history::complaint;
+use crate::replicated::history::rival_warning;
 use crate::replicated::wire::{Ids, Position, ProbeAnswer, Progress};
 
 /// Work that a rule asks for. It replaces that rule's earlier action, and ends with one [`Event`].
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
     /// Probe these nodes at once with this timeout, and put each result into the table.
-    Probe(Ids, Duration, Round),
+    Probe(Ids, Duration, ProbeKind),
     /// Wait until this entry is synced and applied.
     AwaitEntry(Position),
     CountFailedAccepts,
@@ -25,7 +25,7 @@ pub(super) enum Action {
 
 /// The kinds of probing.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Round {
+pub(super) enum ProbeKind {
     Small,
     /// Each probe is longer than an Ethernet packet.
     Padded,
@@ -33,7 +33,7 @@ pub(super) enum Round {
     Search(Progress),
 }
 
-impl Round {
+impl ProbeKind {
     /// Returns whether `answer` makes the other answers of this round needless.
     pub(super) fn ends_with(self, answer: &ProbeAnswer) -> bool {
         match self {
@@ -68,7 +68,7 @@ pub(super) struct Verdict {
 pub(super) enum Unready {
     #[error("the replica's disk has completed no write for {0:?}")]
     HungDisk(Duration),
-    #[error("{}", complaint(*.0))]
+    #[error("{}", rival_warning(*.0))]
     Rival(u64),
     #[error("the group exists without any of the replica's named voters; `set_voters` adds it")]
     WithoutFounders,

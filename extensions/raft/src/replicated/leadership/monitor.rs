@@ -15,7 +15,7 @@ use super::metrics::{GroupMetrics, Sample};
 use crate::replicated::TARGET;
 use crate::replicated::history::cluster_name;
 use crate::replicated::name::GroupName;
-use crate::replicated::replica::{RaftMember, Shared};
+use crate::replicated::replica::{RaftMember, ReplicaShared};
 use crate::replicated::wire::{Ballot, Ids};
 
 /// The least time between two warnings about slow syncs.
@@ -23,7 +23,7 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The observer of one replica. Dropping it removes the replica from the gauges.
 pub(crate) struct Monitor {
-    shared: Arc<Shared>,
+    shared: Arc<ReplicaShared>,
     published: Sample,
     series: GroupMetrics,
     condition: Condition,
@@ -60,7 +60,11 @@ struct Warning {
 
 impl Monitor {
     /// Counts a replica that has just started, and so knows no leader.
-    pub(crate) fn new(shared: Arc<Shared>, series: GroupMetrics, condition: Condition) -> Self {
+    pub(crate) fn new(
+        shared: Arc<ReplicaShared>,
+        series: GroupMetrics,
+        condition: Condition,
+    ) -> Self {
         let lacks_leader = shared.leadership().contact.is_named_voter;
         let published = Sample { runs: true, lacks_leader, ..Sample::default() };
 
@@ -167,7 +171,7 @@ impl Monitor {
 
     /// Warns now and then while the syncs are slow enough to make elections fail.
     fn log_slow_syncs(&mut self, &Facts { now, sync_time, .. }: &Facts) {
-        let Shared { log, timing, .. } = &*self.shared;
+        let ReplicaShared { log, timing, .. } = &*self.shared;
         if sync_time <= timing.sync_time_max || !self.is_warning_due(now) {
             return;
         }
@@ -201,7 +205,7 @@ impl Monitor {
 
     /// On the leader, logs each voter once when it is stalled or silent, and once when it is back.
     fn log_lost_voters(&mut self, facts: &Facts, view: &Snapshot) {
-        if facts.tenure.is_none() {
+        if facts.elected_with.is_none() {
             return;
         }
         let Some((_, elected_at)) = self.seen.leader else { return };

@@ -13,7 +13,7 @@ use crate::shards::preferred;
 #[derive(Default)]
 pub(super) struct Preferred {
     voter: Option<u64>,
-    role: Role,
+    role: PreferredRole,
     /// The time for which the voter must be ready before it gets the leadership.
     wait: Duration,
     /// The time at which this replica founded the shard, until the voter has led.
@@ -24,7 +24,7 @@ pub(super) struct Preferred {
 
 /// The role of the preferred voter, as this replica has last seen it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Role {
+enum PreferredRole {
     /// This replica has seen no other voter lead.
     #[default]
     First,
@@ -63,8 +63,8 @@ impl Preferred {
 
     /// Records that the voter leads. Its probation begins if it has taken over from another leader.
     pub(super) fn handle_leading(&mut self, now: Instant) {
-        if self.role == Role::Follower {
-            self.role = Role::LeaderSince(now);
+        if self.role == PreferredRole::Follower {
+            self.role = PreferredRole::LeaderSince(now);
         }
         self.founded_at = None;
         self.ready = None;
@@ -73,11 +73,11 @@ impl Preferred {
     /// Records that another voter leads. The wait doubles if the preferred one has lost the
     /// leadership during its probation, and is the shortest again if it has lost it later.
     fn handle_following(&mut self, now: Instant) {
-        if let Role::LeaderSince(since) = self.role {
+        if let PreferredRole::LeaderSince(since) = self.role {
             let was_brief = now.since(since) < PROBATION;
             self.wait = if was_brief { WAIT_MAX.min(2 * self.wait) } else { WAIT_MIN };
         }
-        self.role = Role::Follower;
+        self.role = PreferredRole::Follower;
     }
 
     /// Records that this run of the voter is ready. Returns whether it has waited long enough.

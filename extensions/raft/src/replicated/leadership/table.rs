@@ -11,14 +11,14 @@ use super::timers::Rule;
 use crate::replicated::wire::{Activity, Ids, Position, ProbeAnswer};
 
 /// The result of one probe.
-pub(super) type Reply = Result<ProbeAnswer, Code>;
+pub(super) type ProbeReply = Result<ProbeAnswer, Code>;
 
 /// One replica's knowledge of its peers.
 #[derive(Default)]
 pub(super) struct PeerTable {
     /// Each peer's reply in the latest round of each rule. The rounds differ in size and timeout,
     /// so a peer on a slow link can fail one and pass another.
-    replies: BTreeMap<(u64, Rule), Reply>,
+    replies: BTreeMap<(u64, Rule), ProbeReply>,
     laggards: BTreeMap<u64, Laggard>,
 }
 
@@ -29,7 +29,7 @@ impl PeerTable {
     }
 
     /// Records the reply of `id` to a probe of `rule`. The probe of any rule can show progress.
-    pub(super) fn handle_reply(&mut self, now: Instant, rule: Rule, id: u64, reply: Reply) {
+    pub(super) fn handle_reply(&mut self, now: Instant, rule: Rule, id: u64, reply: ProbeReply) {
         if let Ok(ProbeAnswer { run, activity: Some(activity), .. }) = reply
             && let Some(laggard) = self.laggards.get_mut(&id)
         {
@@ -39,7 +39,7 @@ impl PeerTable {
     }
 
     /// Returns the replies in the latest round of `rule`, each with its peer.
-    pub(super) fn replies(&self, rule: Rule) -> impl Iterator<Item = (u64, &Reply)> {
+    pub(super) fn replies(&self, rule: Rule) -> impl Iterator<Item = (u64, &ProbeReply)> {
         let of_rule = self.replies.iter().filter(move |((_, asker), _)| *asker == rule);
         of_rule.map(|((id, _), reply)| (*id, reply))
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use self::model::{Group, HUNG, Link};
 use super::Pause;
-use super::messages::{Action, Round, Unready};
+use super::messages::{Action, ProbeKind, Unready};
 use super::timers::Rule;
 
 const fn secs(seconds: u64) -> Duration {
@@ -59,7 +59,7 @@ fn padded_probes(group: &Group) -> usize {
     group
         .actions
         .iter()
-        .filter(|asked| matches!(asked.action, Action::Probe(.., Round::Padded)))
+        .filter(|asked| matches!(asked.action, Action::Probe(.., ProbeKind::Padded)))
         .count()
 }
 
@@ -96,7 +96,7 @@ fn an_idle_replica_sends_one_small_probe_a_second() {
         group.actions.clear();
         group.run(secs(20));
         group.actions.retain(|asked| !matches!(asked.action, Action::AwaitEntry(_)));
-        let probe = Action::Probe([group.leader.node].into(), secs(2), Round::Small);
+        let probe = Action::Probe([group.leader.node].into(), secs(2), ProbeKind::Small);
         assert!(group.actions.iter().all(|asked| asked.action == probe));
         assert_eq!(group.actions.len(), 20 * group.voters.len());
     });
@@ -106,7 +106,7 @@ fn an_idle_replica_sends_one_small_probe_a_second() {
 fn an_unheard_leader_pauses_in_turns_until_a_majority_answers() {
     check(None, |group| {
         set_links(group, group.voters.len() / 2 + 1, Link::Cut);
-        expect(group, 1_700..2_200, |group| group.pause() == Some(Pause::Unheard));
+        expect(group, 1_700..2_200, |group| group.pause() == Some(Pause::QuorumLost));
         expect(group, 4_000..4_100, |group| !is_paused(group));
         expect(group, 4_000..4_100, is_paused);
         set_links(group, group.voters.len() - 1, Link::Up);

@@ -36,9 +36,9 @@ pub(crate) struct Timing {
     pub(super) verdict_every: Duration,
     /// 2 s: the time after which a replica counts as silent. It forgives several lost heartbeats.
     pub(crate) silence_max: Duration,
-    /// 1.32 s: the leader's silence after which a follower stands. It is `None` with an explicit
+    /// 1.32 s: the leader's silence after which a follower campaigns. It is `None` with an explicit
     /// election timeout, which leaves that to openraft.
-    pub(crate) stand_after: Option<Duration>,
+    pub(crate) campaign_after: Option<Duration>,
     /// 100 ms: the least time between two checks of the majority, as a silence nears its limit.
     pub(super) recheck_min: Duration,
     /// 4 s: the time in which voters notice a silent leader, and elect another.
@@ -67,7 +67,7 @@ impl Timing {
             sync_time_max: heartbeat,
             verdict_every: heartbeat.min(Duration::from_secs(1)),
             silence_max,
-            stand_after: None,
+            campaign_after: None,
             recheck_min: silence_max / 20,
             election_max: 2 * silence_max,
             search_after: election_timeout,

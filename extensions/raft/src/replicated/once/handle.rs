@@ -17,7 +17,7 @@ use tokio::task::unconstrained;
 use super::slots::SharedSession;
 use super::table::SessionId;
 use super::{Once, SessionCommand, SessionReply};
-use crate::replicated::handle::{is_passing, pause_after};
+use crate::replicated::handle::{is_transient, pause_after};
 use crate::replicated::peers::ended;
 use crate::replicated::wire::Write;
 use crate::service::owned;
@@ -250,7 +250,7 @@ impl<S: StateMachine> Sessions<S> {
                 Ok(SessionReply::UnknownSession) if may_have_run => return Err(unknown(FORGOTTEN)),
                 Ok(reply) => return Ok(reply),
                 // The result is unknown, and the session makes it safe to ask again.
-                Err(status) if status.may_have_run() && is_passing(status.code) => status,
+                Err(status) if status.may_have_run() && is_transient(status.code) => status,
                 // An attempt that never ran says nothing about the earlier ones.
                 Err(status) if may_have_run => return Err(status.having_run()),
                 Err(status) => return Err(status),

@@ -1,4 +1,4 @@
-//! [`Table`]: decides whether a write is applied. It depends on nothing but the log.
+//! [`SessionTable`]: decides whether a write is applied. It depends on nothing but the log.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub struct SessionId(Tick, u64);
 pub struct WriteId(pub(super) SessionId, pub(super) u8, pub(super) u64);
 
 /// The decision about one attempt of a write.
-pub(super) enum Verdict {
+pub(super) enum WriteVerdict {
     /// The write must be applied. `previous` is the tick of the slot's write before it.
     New { tick: Tick, previous: Tick },
     /// The write was applied at `tick`.
@@ -35,7 +35,7 @@ pub(super) enum Verdict {
 
 /// The open sessions.
 #[derive(Default)]
-pub(super) struct Table {
+pub(super) struct SessionTable {
     counter: Tick,
     sessions: BTreeMap<SessionId, Session>,
     /// The sessions by their [`Session::written_at`].
@@ -51,14 +51,14 @@ pub(super) struct Session {
     slots: Vec<(u64, Tick)>,
 }
 
-/// A [`Table`] in a snapshot.
+/// A [`SessionTable`] in a snapshot.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedTable {
     counter: Tick,
     sessions: Vec<Session>,
 }
 
-impl Table {
+impl SessionTable {
     pub(super) fn open(&mut self, random: u64) -> SessionId {
         self.counter.0 += 1;
         let id = SessionId(self.counter, random);
@@ -76,8 +76,8 @@ impl Table {
     }
 
     /// Decides about an attempt, and records a new write as applied.
-    pub(super) fn record(&mut self, WriteId(id, slot, sequence): WriteId) -> Verdict {
-        let Some(session) = self.sessions.get_mut(&id) else { return Verdict::UnknownSession };
+    pub(super) fn record(&mut self, WriteId(id, slot, sequence): WriteId) -> WriteVerdict {
+        let Some(session) = self.sessions.get_mut(&id) else { return WriteVerdict::UnknownSession };
 
         // A slot without a write has the sequence number 0, so its first write counts as new.
         let slot = usize::from(slot);
@@ -87,8 +87,8 @@ impl Table {
 
         let (last_sequence, last_tick) = session.slots[slot];
         match sequence.cmp(&last_sequence) {
-            Ordering::Less => Verdict::Late,
-            Ordering::Equal => Verdict::Repeated { tick: last_tick },
+            Ordering::Less => WriteVerdict::Late,
+            Ordering::Equal => WriteVerdict::Repeated { tick: last_tick },
             Ordering::Greater => {
                 self.counter.0 += 1;
                 session.slots[slot] = (sequence, self.counter);
@@ -98,7 +98,7 @@ impl Table {
                 session.written_at = self.counter;
                 self.by_age.insert(session.written_at, id);
 
-                Verdict::New { tick: self.counter, previous: last_tick }
+                WriteVerdict::New { tick: self.counter, previous: last_tick }
             }
         }
     }
@@ -113,7 +113,7 @@ impl Table {
     }
 }
 
-impl From<SavedTable> for Table {
+impl From<SavedTable> for SessionTable {
     fn from(saved: SavedTable) -> Self {
         let mut table = Self { counter: saved.counter, ..Self::default() };
         for session in saved.sessions {

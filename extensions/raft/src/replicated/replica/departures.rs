@@ -28,13 +28,13 @@ const CHECK_EVERY: Duration = Duration::from_millis(200);
 pub(crate) struct Abandoned(watch::Sender<bool>);
 
 impl Abandoned {
-    pub(crate) fn is_so(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         *self.0.borrow()
     }
 
     /// Waits until the replica is abandoned.
     pub(crate) async fn wait(&self) {
-        let _has_a_sender = self.0.subscribe().wait_for(|is_so| *is_so).await.is_ok();
+        let _has_a_sender = self.0.subscribe().wait_for(|is_set| *is_set).await.is_ok();
     }
 }
 

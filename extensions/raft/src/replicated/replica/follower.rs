@@ -18,10 +18,10 @@ use crate::messages::AppendEntriesResponse;
 use crate::methods::Appended;
 use crate::network::FOLLOWS;
 use crate::replicated::bridge::Machine;
-use crate::replicated::history::Claim;
+use crate::replicated::history::GroupClaim;
 use crate::replicated::state::{AnyMachine, AnyTypes};
 use crate::replicated::wire::LogId;
-use crate::service::{RaftService, admit, failed};
+use crate::service::{RaftService, check_caller, failed};
 use crate::verbatim;
 
 impl RaftService<AnyTypes> for Replica {
@@ -32,7 +32,11 @@ impl RaftService<AnyTypes> for Replica {
     }
 
     fn member_for(&self, cx: &Context) -> Result<&RaftMember, Status> {
-        if self.shared.identity.accepts(Claim::of(cx)) { self.member() } else { Err(other_group()) }
+        if self.shared.identity.accepts(GroupClaim::of(cx)) {
+            self.member()
+        } else {
+            Err(other_group())
+        }
     }
 
     fn received_len(&self) -> Option<Arc<AtomicU64>> {
@@ -40,7 +44,7 @@ impl RaftService<AnyTypes> for Replica {
     }
 
     fn decode_append(&self, body: Bytes) -> Result<AppendEntriesRequest<AnyTypes>, CodecError> {
-        self.shared.shell.decode_append(body)
+        self.shared.vtable.decode_append(body)
     }
 
     async fn handle_append(
@@ -58,7 +62,7 @@ impl RaftService<AnyTypes> for Replica {
     ) -> Result<Appended<AnyTypes>, Status> {
         let mut found = Vec::new();
         let decode = |bytes| {
-            let (entry, ignored) = (self.shared.shell.receive_entry)(&bytes)?;
+            let (entry, ignored) = (self.shared.vtable.receive_entry)(&bytes)?;
             found.push(ignored);
             Ok(entry)
         };
@@ -88,7 +92,7 @@ impl RaftService<AnyTypes> for Replica {
         // The preferred voter of a shard may have begun to leave since the leader has asked it.
         let member = self.member()?;
         let is_target = *request.to_node_id() == member.node.runtime().id().get();
-        if is_target && member.shard.is_some() && !member.may_stand() {
+        if is_target && member.shard.is_some() && !member.may_campaign() {
             return Err(failed("it is stopping, or has not caught up"));
         }
 
@@ -163,11 +167,11 @@ impl Replica {
     async fn await_overtaken(&self, cx: &Context, index: u64) -> Result<bool, Status> {
         // A call of another group need not wait, because `follow` refuses it.
         let may_overtake = cx.headers().get(FOLLOWS).is_some();
-        if !may_overtake || !self.shared.identity.accepts(Claim::of(cx)) {
+        if !may_overtake || !self.shared.identity.accepts(GroupClaim::of(cx)) {
             return Ok(true);
         }
 
-        admit(cx)?;
+        check_caller(cx)?;
         let runtime = self.member()?.node.runtime();
         let appended = self.shared.log.appended(index);
         Ok(runtime.timeout(self.shared.timing.silence_max, appended).await.is_ok())
@@ -184,11 +188,11 @@ impl Replica {
         change: impl Future<Output = Result<R, Status>>,
         is_copied: impl FnOnce(&R) -> bool,
     ) -> Result<R, Status> {
-        admit(cx)?;
+        check_caller(cx)?;
         let identity = &self.shared.identity;
-        let claim = Claim::of(cx);
-        let _turn = identity.lock_while_unsaved().await;
-        let saved_by_leader = if let Some(Claim::Saved(id)) = claim { Some(id) } else { None };
+        let claim = GroupClaim::of(cx);
+        let _locked = identity.lock_while_unsaved().await;
+        let saved_by_leader = if let Some(GroupClaim::Saved(id)) = claim { Some(id) } else { None };
 
         if !identity.accepts(claim) {
             // A caller without a saved id may be a founder of this group whose entry 1 has lost.

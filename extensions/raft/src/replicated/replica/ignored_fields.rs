@@ -9,7 +9,7 @@ use chinwag::protocol::time::Instant;
 use chinwag::{Bytes, Context, Status};
 use openraft::raft::AppendEntriesRequest;
 
-use super::shared::Shared;
+use super::shared::ReplicaShared;
 use crate::methods::IgnoredInBatch;
 use crate::network::FOLLOWS;
 use crate::replicated::TARGET;
@@ -35,7 +35,7 @@ pub(crate) fn refuse_request<T>(cx: &Context, ignored: IgnoredFields) -> Option<
 /// Returns the fields for which a follower refuses `request`, or `None` if it may append the
 /// entries. `found` has the ignored fields of each entry, and `sent` its bytes.
 pub(super) async fn refuse_entries(
-    shared: &Shared,
+    shared: &ReplicaShared,
     cx: &Context,
     request: &AppendEntriesRequest<AnyTypes>,
     sent: &[Bytes],
@@ -63,7 +63,7 @@ pub(super) async fn refuse_entries(
 
 /// Returns whether the replica has the entry at `index` already. A new leader sends some entries
 /// again, and the replica may have taken them with a later version of its program.
-async fn is_in_log(shared: &Shared, index: u64, sent: &Bytes) -> Result<bool, Status> {
+async fn is_in_log(shared: &ReplicaShared, index: u64, sent: &Bytes) -> Result<bool, Status> {
     if shared.committed().is_some_and(|committed| index <= committed.index) {
         return Ok(true);
     }

@@ -42,7 +42,7 @@ impl Leader {
         let runtime = self.0.node.runtime();
         let mut metrics = self.0.raft.metrics();
         let answered_at = metrics.borrow_watched().last_quorum_acked;
-        let silence = unheard_for(&metrics.borrow_watched(), &runtime);
+        let silence = since_quorum_ack(&metrics.borrow_watched(), &runtime);
         let lease = Duration::from_millis(self.0.raft.config().election_timeout_max);
         if silence < lease {
             return;
@@ -100,14 +100,14 @@ impl Leader {
             && peers.probe(id, ASK_TIMEOUT).await.is_ok_and(|answer| answer.differs)
     }
 
-    /// Makes `wanted` the voters. `remaining` is the time until the caller's deadline, and `turn`
-    /// is the lock that allows one change at a time. The change runs in a task of its own, so that
-    /// it does not stop halfway when the caller gives up.
+    /// Makes `wanted` the voters. `remaining` is the time until the caller's deadline, and
+    /// `change_lock` is the lock that allows one change at a time. The change runs in a task of its
+    /// own, so that it does not stop halfway when the caller gives up.
     pub(crate) async fn set_voters(
         self,
         wanted: Ids,
         remaining: Option<Duration>,
-        turn: Arc<Mutex<()>>,
+        change_lock: Arc<Mutex<()>>,
     ) -> Result<Outcome<()>, Status> {
         if let Err(why) = check_voter_count(&wanted) {
             return Ok(Outcome::Refused(why));
@@ -118,7 +118,7 @@ impl Leader {
         let deadline = remaining.map(|time| runtime.now().mono + (time - time / 10));
 
         // Concurrent changes would remove each other's learners.
-        let turn = turn.lock_owned().await;
+        let change_lock = change_lock.lock_owned().await;
         let change = runtime.spawn(async move {
             let outcome = self.change_voters(&wanted, deadline).await;
 
@@ -126,7 +126,7 @@ impl Leader {
             let live = Ids::from_iter(Peers::of(&self.0).live());
             let dead = &wanted - &live;
             self.remove_learners(&dead).await;
-            drop(turn);
+            drop(change_lock);
             outcome
         });
         change.await.map_err(unknown)?
@@ -272,7 +272,7 @@ pub(crate) fn can_serve(
 ) -> bool {
     now.state.is_leader()
         && now.membership_config.voter_ids().any(|id| id == now.id)
-        && unheard_for(now, &member.node.runtime()) < silence_max
+        && since_quorum_ack(now, &member.node.runtime()) < silence_max
         // With an entry of its own it has applied all earlier ones. Those include entry 1, which
         // gives the group the id that must be saved before any write is accepted.
         && now.last_applied.is_some_and(|last| last.leader_id == now.vote.leader_id)
@@ -288,7 +288,7 @@ pub(crate) fn behind(leader: &RaftMetrics<AnyTypes>) -> BTreeMap<u64, u64> {
 
 /// Returns the time since a majority last acknowledged the leader. It reads the clock, because the
 /// metrics stand still while openraft waits for the disk, which can be for ever.
-pub(crate) fn unheard_for(leader: &RaftMetrics<AnyTypes>, runtime: &NodeRuntime) -> Duration {
+pub(crate) fn since_quorum_ack(leader: &RaftMetrics<AnyTypes>, runtime: &NodeRuntime) -> Duration {
     // A lone voter is its own majority.
     if leader.membership_config.voter_ids().eq([leader.id]) {
         return Duration::ZERO;

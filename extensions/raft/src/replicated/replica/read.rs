@@ -1,7 +1,7 @@
 //! The way of a linearizable read through the leader.
 //!
 //! Reads that arrive together form a *batch*. Its *round* is a task that has a majority confirm the
-//! leadership, waits until the read index is applied, and answers all queries in one turn of the
+//! leadership, waits until the read index is applied, and answers all queries in one request to the
 //! state machine.
 //!
 //! A round closes its batch before it asks for the confirmation, because an answer to an earlier
@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use super::leader::{Leader, deposed};
 use super::service::RaftMember;
-use super::shared::Shared;
+use super::shared::ReplicaShared;
 use crate::replicated::bridge::caught;
 use crate::replicated::state::{AnyMachine, AnyValue};
 use crate::replicated::wire::Outcome;
@@ -27,10 +27,10 @@ use crate::{StateMachine, lock};
 
 /// The batch whose round has not begun, if there is one.
 #[derive(Default)]
-pub(crate) struct OpenBatch(Mutex<Option<Batch>>);
+pub(crate) struct OpenBatch(Mutex<Option<ReadBatch>>);
 
-struct Batch {
-    reads: Vec<Read>,
+struct ReadBatch {
+    reads: Vec<PendingRead>,
     interest: Interest,
 }
 
@@ -38,7 +38,7 @@ struct Batch {
 type Interest = Arc<oneshot::Sender<()>>;
 
 /// A query, and the way back to its caller. A read that is dropped unanswered is refused.
-struct Read {
+struct PendingRead {
     query: AnyValue,
     reply: oneshot::Sender<Result<AnyValue, Status>>,
 }
@@ -46,11 +46,11 @@ struct Read {
 /// Answers `query`, if a majority confirms the leadership in time.
 pub(crate) async fn read(
     Leader(member): Leader,
-    shared: &Arc<Shared>,
+    shared: &Arc<ReplicaShared>,
     query: AnyValue,
 ) -> Result<Outcome<AnyValue>, Status> {
     let (reply, replied) = oneshot::channel();
-    let _interest = join_batch(member, shared, Read { query, reply });
+    let _interest = join_batch(member, shared, PendingRead { query, reply });
 
     match replied.await {
         Ok(answer) => answer.map(Outcome::Done),
@@ -59,7 +59,7 @@ pub(crate) async fn read(
 }
 
 /// Adds `read` to the open batch, or opens one and spawns its round.
-fn join_batch(member: Arc<RaftMember>, shared: &Arc<Shared>, read: Read) -> Interest {
+fn join_batch(member: Arc<RaftMember>, shared: &Arc<ReplicaShared>, read: PendingRead) -> Interest {
     let mut open = lock(&shared.open_batch.0);
     if let Some(batch) = &mut *open {
         batch.reads.push(read);
@@ -68,7 +68,7 @@ fn join_batch(member: Arc<RaftMember>, shared: &Arc<Shared>, read: Read) -> Inte
 
     let (interest, is_unwanted) = oneshot::channel();
     let interest = Arc::new(interest);
-    *open = Some(Batch { reads: vec![read], interest: interest.clone() });
+    *open = Some(ReadBatch { reads: vec![read], interest: interest.clone() });
     drop(open);
 
     let shared = shared.clone();
@@ -78,7 +78,7 @@ fn join_batch(member: Arc<RaftMember>, shared: &Arc<Shared>, read: Read) -> Inte
     interest
 }
 
-async fn run_round(member: &RaftMember, shared: &Shared) {
+async fn run_round(member: &RaftMember, shared: &ReplicaShared) {
     // tokio runs a new task next, ahead of the other readers that are ready to join.
     yield_now().await;
 
@@ -98,7 +98,7 @@ async fn run_round(member: &RaftMember, shared: &Shared) {
 
 /// Waits until the state has every write that ended before this call. Returns `false` if no
 /// majority confirms the leadership in time.
-async fn reaches_read_index(member: &RaftMember, shared: &Shared) -> bool {
+async fn reaches_read_index(member: &RaftMember, shared: &ReplicaShared) -> bool {
     // The leader's lease is not enough, because followers may end it early.
     let read_index =
         LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(shared.timing.silence_max);
@@ -107,12 +107,12 @@ async fn reaches_read_index(member: &RaftMember, shared: &Shared) -> bool {
 
 impl OpenBatch {
     /// Returns the reads of the open batch. The next read opens another.
-    fn close(&self) -> Vec<Read> {
+    fn close(&self) -> Vec<PendingRead> {
         lock(&self.0).take().map(|batch| batch.reads).unwrap_or_default()
     }
 }
 
-impl Read {
+impl PendingRead {
     /// Runs the query, unless its caller has given up. A panic fails only this read.
     fn answer(self, state: &AnyMachine) {
         if self.reply.is_closed() {

@@ -14,23 +14,23 @@ use tokio::sync::SetOnce;
 use super::leader::{Leader, unknown};
 use super::read::read;
 use super::shards::Shards;
-use super::shared::Shared;
+use super::shared::ReplicaShared;
 use super::write::write;
 use crate::lock;
 use crate::member::Member;
 use crate::methods::{
-    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayStand, PreVote, Transfer,
-    Vote,
+    Append, AppendLarge, AppendVerbatim, AppendVerbatimLarge, Install, MayCampaign, PreVote,
+    Transfer, Vote,
 };
 use crate::network::BoxFuture;
 use crate::replicated::bridge::Machine;
-use crate::replicated::history::Claim;
+use crate::replicated::history::GroupClaim;
 use crate::replicated::state::{AnyMachine, AnyTypes, AnyValue};
 use crate::replicated::wire::{
     Activity, AddLearner, Describe, Ids, LOADING, Outcome, Probe, ProbeAnswer, Progress, Report,
     SetVoters,
 };
-use crate::service::{admit, owned};
+use crate::service::{check_caller, owned};
 
 /// The openraft instance of a replica.
 pub(crate) type RaftMember = Member<AnyTypes, Machine<AnyMachine>>;
@@ -38,7 +38,7 @@ pub(crate) type RaftMember = Member<AnyTypes, Machine<AnyMachine>>;
 /// One run of a replica. It answers only probes until it is admitted to its group.
 pub(crate) struct Replica {
     pub(crate) member: OnceLock<Arc<RaftMember>>,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ReplicaShared>,
     /// The id of a leader whose log contradicts a committed entry. Setting it ends the replica.
     pub(crate) foreign_leader: SetOnce<u64>,
     /// This replica's answer to a probe, without the fields that come from openraft.
@@ -50,7 +50,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(crate) fn new(run: u64, voters: Ids, shared: Shared) -> Self {
+    pub(crate) fn new(run: u64, voters: Ids, shared: ReplicaShared) -> Self {
         let waits_for = LOADING.into();
         let answer = ProbeAnswer { run, voters: vec![voters], waits_for, ..ProbeAnswer::default() };
         Self {
@@ -84,12 +84,12 @@ impl Replica {
         let vote = shared.saved_vote().unwrap_or_default().max(reported);
         let last = member.raft.data_metrics().borrow_watched().last_log.map(Into::into);
         let voters = member.raft.server_metrics().borrow_watched().membership_config.clone();
-        let floor = member.floor.map(Into::into);
+        let watermark = member.watermark.map(Into::into);
         let group = shared.identity.saved();
-        let progress = Progress { vote, last, floor, group, committed: shared.committed() };
+        let progress = Progress { vote, last, watermark, group, committed: shared.committed() };
 
         let differs = shared.snapshots.differs();
-        let lag = shared.gate.backlog(|backlog| backlog.lag(now, shared.timing.stall_max));
+        let lag = shared.write_queue.backlog(|backlog| backlog.lag(now, shared.timing.stall_max));
         let activity = Activity {
             transactions: shared.log.transactions(),
             received_len: self.received_len.load(Ordering::Relaxed),
@@ -131,7 +131,7 @@ impl Replica {
         if self.shared.leadership().pause().is_some() {
             return None;
         }
-        if self.shared.abandoned.is_so() {
+        if self.shared.abandoned.is_set() {
             return None;
         }
         Leader::of(self.member.get()?, self.shared.timing.silence_max)
@@ -168,7 +168,7 @@ impl Replica {
     }
 }
 
-/// Implements `Service` with the methods that have no type of the state machine. The shell adds
+/// Implements `Service` with the methods that have no type of the state machine. The vtable adds
 /// the others, and the name.
 macro_rules! services {
     ($($service:ty),*) => {$(
@@ -178,7 +178,7 @@ macro_rules! services {
             fn methods(methods: &mut Methods<Self>) {
                 methods.add::<SetVoters>().add::<Describe>().add::<Probe>().add::<AddLearner>();
                 methods.add::<Vote<AnyTypes>>().add::<PreVote<AnyTypes>>();
-                methods.add::<Transfer<AnyTypes>>().add::<MayStand>();
+                methods.add::<Transfer<AnyTypes>>().add::<MayCampaign>();
                 methods.add::<Append<AnyTypes>>().add_stream::<AppendLarge<AnyTypes>>();
                 methods.add::<AppendVerbatim<AnyTypes>>();
                 methods.add_stream::<AppendVerbatimLarge<AnyTypes>>();
@@ -192,7 +192,7 @@ services!(Replica, Shards);
 
 impl Handler<Probe> for Replica {
     async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<ProbeAnswer>, Status> {
-        if !self.shared.identity.accepts(Claim::of(cx)) {
+        if !self.shared.identity.accepts(GroupClaim::of(cx)) {
             self.shared.rivals.probed_by(cx.caller().id.get());
         }
 
@@ -207,15 +207,16 @@ impl Handler<Probe> for Replica {
 impl Handler<SetVoters> for Replica {
     async fn handle(&self, cx: &Context, voters: Cbor<Ids>) -> Result<Cbor<Outcome<()>>, Status> {
         let voters = owned(voters);
-        let turn = self.change.clone();
-        self.lead(|leader| leader.set_voters(voters, cx.remaining(), turn)).await.map(Cbor::new)
+        let change_lock = self.change.clone();
+        let change = self.lead(|leader| leader.set_voters(voters, cx.remaining(), change_lock));
+        change.await.map(Cbor::new)
     }
 }
 
 impl Handler<AddLearner> for Replica {
     async fn handle(&self, cx: &Context, _: Cbor<()>) -> Result<Cbor<Outcome<()>>, Status> {
-        admit(cx)?;
-        let _turn = self.change.lock().await;
+        check_caller(cx)?;
+        let _locked = self.change.lock().await;
         self.lead(|leader| leader.add_learner(cx.caller().id.get())).await.map(Cbor::new)
     }
 }

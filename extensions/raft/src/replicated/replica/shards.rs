@@ -9,14 +9,14 @@ use chinwag::{Code, Context, Incoming, Outgoing, Status};
 
 use super::service::Replica;
 use crate::ReplicaError;
-use crate::network::Borrowed;
+use crate::network::InflightBudget;
 use crate::shards::HEADER;
 
 /// The service that passes each call to its shard's replica. It stays when the last shard stops.
 #[derive(Default)]
 pub(crate) struct Shards {
     replicas: RwLock<BTreeMap<u64, Arc<Replica>>>,
-    borrowed: Arc<Borrowed>,
+    budget: Arc<InflightBudget>,
 }
 
 impl Shards {
@@ -28,8 +28,8 @@ impl Shards {
             return Err(ReplicaError::Invalid(why));
         }
 
-        // Shards share their connections, so they also share one account of bytes in flight.
-        replica.shared.borrowed.get_or_init(|| self.borrowed.clone());
+        // Shards share their connections, so they also share one budget of bytes in flight.
+        replica.shared.budget.get_or_init(|| self.budget.clone());
         shards.insert(shard, replica);
         Ok(())
     }

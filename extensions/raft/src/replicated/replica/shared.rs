@@ -1,4 +1,5 @@
-//! [`Shared`]: the state of a replica that its handlers, its state machine and its calls all use.
+//! [`ReplicaShared`]: the state of a replica that its handlers, its state machine and its calls all
+//! use.
 
 use std::io;
 use std::ops::Range;
@@ -16,25 +17,25 @@ use tokio::sync::{Notify, watch};
 use super::departures::Abandoned;
 use super::ignored_fields::Refusals;
 use super::read::OpenBatch;
-use crate::log::{EntryLog, Mark};
-use crate::network::{Borrowed, BoxFuture, Header, LogEnd, Sender};
-use crate::replicated::gate::{Gate, Limit};
+use crate::log::{EntryLog, MetadataKey};
+use crate::network::{BoxFuture, Header, InflightBudget, LogEnd, ReplicaHooks};
 use crate::replicated::history::witness::Witness;
-use crate::replicated::history::{Claim, Founders, Identity, Rivals};
+use crate::replicated::history::{Founders, GroupClaim, GroupIdentity, Rivals};
 use crate::replicated::leadership::{Leadership, Metrics, Pause, Timing};
 use crate::replicated::name::GroupName;
-use crate::replicated::state::{AnyTypes, Applied, Changes, Queries, Shell, Snapshots};
+use crate::replicated::request_queue::{Limit, RequestQueue};
+use crate::replicated::state::{AnyTypes, Applied, ChangeCounter, Queries, Snapshots, Vtable};
 use crate::replicated::wire::{Ballot, Ids, LogId, Position, Probe};
-use crate::shards::Callee;
+use crate::shards::MemberClient;
 use crate::{RaftGroup, RedbLog, Settings, lock};
 
 /// The state that one replica keeps beside openraft's.
-pub(crate) struct Shared {
-    pub(crate) shell: &'static Shell,
+pub(crate) struct ReplicaShared {
+    pub(crate) vtable: &'static Vtable,
     pub(crate) name: GroupName,
     pub(crate) is_learner: bool,
     pub(crate) log: RedbLog,
-    pub(crate) identity: Identity,
+    pub(crate) identity: GroupIdentity,
     pub(crate) founders: Arc<Founders>,
     pub(crate) permit: Permit,
     pub(crate) applied: Applied,
@@ -42,7 +43,7 @@ pub(crate) struct Shared {
     pub(crate) open_batch: OpenBatch,
     pub(crate) snapshots: Snapshots,
     pub(crate) witness: Witness,
-    pub(crate) changes: Arc<Changes>,
+    pub(crate) changes: Arc<ChangeCounter>,
     pub(crate) metrics: Metrics,
     pub(crate) refusals: Refusals,
     /// The latest reason for which a follower has refused this leader's entries.
@@ -50,9 +51,9 @@ pub(crate) struct Shared {
     pub(crate) abandoned: Abandoned,
     pub(crate) rivals: Rivals,
     /// The queue in which writes wait for room in the backlog.
-    pub(crate) gate: Arc<Gate>,
-    /// The account of bytes in flight. A shard gets the one of all shards when it is added.
-    pub(crate) borrowed: OnceLock<Arc<Borrowed>>,
+    pub(crate) write_queue: Arc<RequestQueue>,
+    /// The budget of bytes in flight. A shard gets the one of all shards when it is added.
+    pub(crate) budget: OnceLock<Arc<InflightBudget>>,
     pub(crate) timing: Timing,
     leadership: Mutex<Leadership>,
     /// Wakes the driver of the leadership when a leader calls after a silence.
@@ -63,24 +64,24 @@ pub(crate) struct Shared {
     pub(crate) handed_over: AtomicU64,
 }
 
-impl Shared {
+impl ReplicaShared {
     pub(crate) fn new(
-        shell: &'static Shell,
+        vtable: &'static Vtable,
         node: &Node,
         log: RedbLog,
         settings: Settings,
         metrics: Metrics,
         founders: Ids,
     ) -> Self {
-        let name = GroupName { machine: shell.names.unnumbered, shard: settings.shard };
+        let name = GroupName { machine: vtable.names.unnumbered, shard: settings.shard };
         let is_single = founders.len() == 1;
         let permit = Permit::new(node, format!("raft {name}"), settings.may_found, is_single);
 
         Self {
-            shell,
+            vtable,
             name,
             is_learner: settings.is_learner,
-            identity: Identity::new(log.clone()),
+            identity: GroupIdentity::new(log.clone()),
             founders: Arc::new(Founders::new(founders)),
             permit,
             log,
@@ -95,8 +96,8 @@ impl Shared {
             refused_by_follower: watch::Sender::default(),
             abandoned: Abandoned::default(),
             rivals: Rivals::default(),
-            gate: Gate::new(node.runtime(), Limit::Measured),
-            borrowed: OnceLock::new(),
+            write_queue: RequestQueue::new(node.runtime(), Limit::Measured),
+            budget: OnceLock::new(),
             timing: settings.timing(),
             leadership: Mutex::new(Leadership::new(settings.timing())),
             leader_returned: Notify::new(),
@@ -107,20 +108,20 @@ impl Shared {
 
     /// Returns the log in openraft's traits.
     pub(crate) fn entry_log(&self) -> EntryLog<AnyTypes> {
-        EntryLog::of_replica(self.log.clone(), self.shell.entries, AnyTypes::BATCH_LEN_MAX)
+        EntryLog::of_replica(self.log.clone(), self.vtable.entries, AnyTypes::BATCH_LEN_MAX)
     }
 
     /// Returns the last entry that this replica knows as committed. The log learns of it before the
     /// writer gets its answer, and openraft's metrics only afterwards.
     pub(crate) fn committed(&self) -> Option<Position> {
-        let mark = self.log.mark::<Option<LogId>>(Mark::Committed).ok()?;
-        mark.flatten().map(Into::into)
+        let saved = self.log.metadata::<Option<LogId>>(MetadataKey::Committed).ok()?;
+        saved.flatten().map(Into::into)
     }
 
     /// Returns the vote in the log. The log learns of it before a candidate or a new leader gets
     /// its answer, and openraft's metrics only afterwards.
     pub(crate) fn saved_vote(&self) -> Option<Ballot> {
-        let vote = self.log.mark::<VoteOf<AnyTypes>>(Mark::Vote).ok()??;
+        let vote = self.log.metadata::<VoteOf<AnyTypes>>(MetadataKey::Vote).ok()??;
         Some(vote.leader_id.into())
     }
 
@@ -144,7 +145,7 @@ impl Shared {
     }
 }
 
-impl Sender<AnyTypes> for Shared {
+impl ReplicaHooks<AnyTypes> for ReplicaShared {
     fn shard(&self) -> Option<u64> {
         self.name.shard
     }
@@ -165,14 +166,14 @@ impl Sender<AnyTypes> for Shared {
         self.leadership().pause() == Some(Pause::CannotCommit)
     }
 
-    fn borrowed(&self) -> Arc<Borrowed> {
-        self.borrowed.get_or_init(Arc::default).clone()
+    fn budget(&self) -> Arc<InflightBudget> {
+        self.budget.get_or_init(Arc::default).clone()
     }
 
     fn headers(&self) -> BoxFuture<'_, io::Result<Vec<Header>>> {
         Box::pin(async {
-            let claim = self.identity.claim(self.shell).await?;
-            let group = claim.map(Claim::header);
+            let claim = self.identity.claim(self.vtable).await?;
+            let group = claim.map(GroupClaim::header);
             let snapshot = self.snapshots.header();
             Ok(group.into_iter().chain(snapshot).collect())
         })
@@ -183,14 +184,14 @@ impl Sender<AnyTypes> for Shared {
     }
 
     fn needed_field<'a>(&self, ignored: &'a IgnoredFields, saved: &[u8]) -> Option<&'a str> {
-        (self.shell.needed_field)(ignored, saved)
+        (self.vtable.needed_field)(ignored, saved)
     }
 
     fn record_refusal(&self, why: &str) {
         self.refused_by_follower.send_replace(why.to_owned());
     }
 
-    fn ask_for_end(&self, follower: Callee) -> BoxFuture<'_, Option<LogEnd<AnyTypes>>> {
+    fn ask_for_end(&self, follower: MemberClient) -> BoxFuture<'_, Option<LogEnd<AnyTypes>>> {
         let follower = follower.urgent().timeout(self.timing.silence_max);
         Box::pin(async move {
             let answer = follower.call_method::<Probe>(&Cbor::new(())).await.ok()?;

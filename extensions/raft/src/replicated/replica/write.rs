@@ -1,4 +1,4 @@
-//! The way of a write through the leader: the gate, the log, and the state machine.
+//! The way of a write through the leader: the queue, the log, and the state machine.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::leader::{Leader, deposed, unknown};
 use super::run_to_end::run_to_end;
 use super::service::{RaftMember, Replica};
 use crate::replicated::bridge::Proposal;
-use crate::replicated::gate::Turn;
+use crate::replicated::request_queue::RequestGuards;
 use crate::replicated::state::AnyValue;
 use crate::replicated::wire::{LogId, OVERLOADED, Outcome};
 
@@ -32,7 +32,7 @@ pub(crate) async fn write(
     command: AnyValue,
     remaining: Duration,
 ) -> Result<Outcome<AnyValue>, Status> {
-    let (command, len) = match (replica.shared.shell.check_command)(command) {
+    let (command, len) = match (replica.shared.vtable.check_command)(command) {
         // A lone voter's writes count no bytes, because the limit for links would slow its disk.
         Ok((command, _)) if is_lone_voter(&member) => (command, 0),
         Ok((command, len)) => (command, len + ENTRY_OVERHEAD),
@@ -41,7 +41,7 @@ pub(crate) async fn write(
         }
     };
 
-    // The wait at the gate ends before the deadline, so that the caller learns of a refusal.
+    // The wait in the queue ends before the deadline, so that the caller learns of a refusal.
     let wait_max = remaining - REFUSAL_TIME.min(remaining / 10);
     let runtime = member.node.runtime();
     let answer_by = runtime.now().mono + wait_max;
@@ -55,10 +55,10 @@ pub(crate) async fn write(
     };
     let mut refusals = replica.shared.refused_by_follower.subscribe();
     let committed_before = last_committed(&member);
-    let turn = or(replica.shared.gate.enter(len, wait_max), loses_leadership).await;
+    let guards = or(replica.shared.write_queue.enter(len, wait_max), loses_leadership).await;
 
     if let Some(leader) = leader()
-        && turn.is_some()
+        && guards.is_some()
     {
         // openraft would refuse the write without its lease.
         leader.await_late_answer(silence_max).await;
@@ -66,7 +66,7 @@ pub(crate) async fn write(
     if leader().is_none() {
         return Ok(deposed());
     }
-    let Some(Turn { caller, permit }) = turn else {
+    let Some(RequestGuards { caller, permit }) = guards else {
         let is_stuck = last_committed(&member) == committed_before;
         if is_stuck && refusals.has_changed().unwrap_or(false) {
             let why = format!("the write waits behind another, and {}", *refusals.borrow());

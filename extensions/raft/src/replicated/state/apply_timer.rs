@@ -6,7 +6,7 @@ use std::time::Duration;
 use chinwag::NodeRuntime;
 use futures_lite::future::yield_now;
 
-use crate::replicated::gate::Gate;
+use crate::replicated::request_queue::RequestQueue;
 
 /// The time for which commands may occupy a thread. Heartbeats and replies may need that thread.
 const SLICE: Duration = Duration::from_millis(40);
@@ -16,21 +16,21 @@ const PAUSE: Duration = Duration::from_micros(100);
 /// The clock of one replica's state machine.
 pub(crate) struct ApplyTimer {
     runtime: NodeRuntime,
-    gate: Arc<Gate>,
+    queue: Arc<RequestQueue>,
     /// The time that commands have taken since the last pause.
     busy: Duration,
 }
 
 impl ApplyTimer {
-    pub(crate) fn new(runtime: NodeRuntime, gate: Arc<Gate>) -> Self {
-        Self { runtime, gate, busy: Duration::ZERO }
+    pub(crate) fn new(runtime: NodeRuntime, queue: Arc<RequestQueue>) -> Self {
+        Self { runtime, queue, busy: Duration::ZERO }
     }
 
     /// Runs `apply`, and records its time. That may include a pause, in which other shards on this
     /// thread take their turns.
     pub(crate) async fn measure<T>(&mut self, apply: impl FnOnce() -> T) -> T {
         let began = self.runtime.now().mono;
-        self.gate.backlog(|backlog| backlog.handle_apply_start(began));
+        self.queue.backlog(|backlog| backlog.handle_apply_start(began));
         let output = apply();
 
         let mut now = self.runtime.now().mono;
@@ -47,7 +47,7 @@ impl ApplyTimer {
             now = self.runtime.now().mono;
         }
 
-        self.gate.backlog(|backlog| backlog.handle_apply_end(now));
+        self.queue.backlog(|backlog| backlog.handle_apply_end(now));
         output
     }
 }

@@ -1,4 +1,4 @@
-//! [`Changes`]: counts the changes of a replica's state, and wakes its watchers.
+//! [`ChangeCounter`]: counts the changes of a replica's state, and wakes its watchers.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
@@ -8,13 +8,13 @@ use crate::wait_until;
 
 /// The number of commands and snapshots that have changed the state in this run of the replica.
 #[derive(Default)]
-pub(crate) struct Changes {
+pub(crate) struct ChangeCounter {
     count: AtomicU64,
     /// tokio's `watch` would wake the watchers in a random order, which no simulation can repeat.
     changed: Notify,
 }
 
-impl Changes {
+impl ChangeCounter {
     /// Counts one change. Call it from the state machine's task, so that a query there reads the
     /// count of its own state.
     pub(crate) fn note(&self) {

@@ -13,38 +13,26 @@ const OUTPUTS_KEY: &[u8] = b"\x6fchinwag.outputs";
 /// Returns the hash of the first CBOR item in `bytes`, or `None` if that is malformed. It recurses
 /// once for each level of nesting, so pass only bytes that the codec has decoded.
 pub(crate) fn digest(mut bytes: &[u8]) -> Option<u64> {
-    item::<InOrder>(&mut bytes)
+    item::<false>(&mut bytes)
 }
 
 /// Does the same as [`digest`], but also ignores the order of the bytes within strings. A state may
 /// have encoded a `HashMap` into one.
 pub(crate) fn loose_digest(mut bytes: &[u8]) -> Option<u64> {
-    item::<InAnyOrder>(&mut bytes)
+    item::<true>(&mut bytes)
 }
 
-/// A way to hash a string of bytes or of text.
-trait StringHash {
-    fn of(string: &[u8]) -> u64;
-}
-
-struct InOrder;
-
-impl StringHash for InOrder {
-    fn of(string: &[u8]) -> u64 {
+/// Hashes a string of bytes or of text. If `IS_LOOSE`, the order of its bytes does not count.
+fn string_hash<const IS_LOOSE: bool>(string: &[u8]) -> u64 {
+    if IS_LOOSE {
+        string.iter().map(|&byte| mix(0, byte.into())).fold(0, u64::wrapping_add)
+    } else {
         string.chunks(8).fold(string.len() as u64, |hash, chunk| mix(hash, word(chunk)))
     }
 }
 
-struct InAnyOrder;
-
-impl StringHash for InAnyOrder {
-    fn of(string: &[u8]) -> u64 {
-        string.iter().map(|&byte| mix(0, byte.into())).fold(0, u64::wrapping_add)
-    }
-}
-
 /// Removes one item from the front of `rest`, and returns its hash.
-fn item<S: StringHash>(rest: &mut &[u8]) -> Option<u64> {
+fn item<const IS_LOOSE: bool>(rest: &mut &[u8]) -> Option<u64> {
     let initial = *rest.split_off_first()?;
     let major = initial >> 5;
     let info = initial & 31;
@@ -64,23 +52,25 @@ fn item<S: StringHash>(rest: &mut &[u8]) -> Option<u64> {
         // An integer, a float, or a simple value such as `true`.
         (0 | 1 | 7, Some(number)) => number,
         // A string of bytes or of text.
-        (2 | 3, Some(len)) => S::of(rest.split_off(..usize::try_from(len).ok()?)?),
+        (2 | 3, Some(len)) => {
+            string_hash::<IS_LOOSE>(rest.split_off(..usize::try_from(len).ok()?)?)
+        }
         // A list, or the chunks of a string of indefinite length.
-        (2..=4, count) => sum(rest, count, item::<S>)?,
+        (2..=4, count) => sum(rest, count, item::<IS_LOOSE>)?,
         // A map.
-        (5, count) => sum(rest, count, map_entry::<S>)?,
+        (5, count) => sum(rest, count, map_entry::<IS_LOOSE>)?,
         // A tag, and the item that it marks.
-        (6, Some(tag)) => mix(tag, item::<S>(rest)?),
+        (6, Some(tag)) => mix(tag, item::<IS_LOOSE>(rest)?),
         _ => return None,
     };
     Some(mix(major.into(), content))
 }
 
 /// Removes a key and its value from the front of `rest`, and returns their hash.
-fn map_entry<S: StringHash>(rest: &mut &[u8]) -> Option<u64> {
+fn map_entry<const IS_LOOSE: bool>(rest: &mut &[u8]) -> Option<u64> {
     let is_ignored = rest.starts_with(OUTPUTS_KEY);
-    let key = item::<S>(rest)?;
-    let value = item::<S>(rest)?;
+    let key = item::<IS_LOOSE>(rest)?;
+    let value = item::<IS_LOOSE>(rest)?;
     Some(if is_ignored { 0 } else { mix(key, value) })
 }
 

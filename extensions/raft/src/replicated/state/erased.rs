@@ -1,7 +1,8 @@
 //! [`AnyMachine`]: the one state machine on which openraft runs for every `Replicated<S>`.
 //!
 //! openraft is generic, and would be compiled again for each `S`, in each crate that starts one. So
-//! the values of `S` cross it in boxes, and only the [`Shell`](super::shell::Shell) opens them.
+//! the values of `S` cross it in boxes, and only the
+//! [`Vtable`](super::vtable::Vtable) opens them.
 
 use std::any::Any;
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use crate::StateMachine;
 use crate::replicated::bridge::Types;
 
-const NEEDS_SHELL: &str = "only the shell of its state machine knows the type of this value";
+const NEEDS_VTABLE: &str = "only the shell of its state machine knows the type of this value";
 
 /// openraft's types for all replicas.
 pub(crate) type AnyTypes = Types<AnyMachine>;
@@ -36,14 +37,14 @@ impl AnyValue {
 /// Always fails. openraft requires the trait, and never uses it.
 impl Serialize for AnyValue {
     fn serialize<S: Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
-        Err(ser::Error::custom(NEEDS_SHELL))
+        Err(ser::Error::custom(NEEDS_VTABLE))
     }
 }
 
 /// Always fails, as `Serialize` does.
 impl<'de> Deserialize<'de> for AnyValue {
     fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
-        Err(de::Error::custom(NEEDS_SHELL))
+        Err(de::Error::custom(NEEDS_VTABLE))
     }
 }
 
@@ -57,7 +58,7 @@ impl AnyMachine {
 }
 
 impl StateMachine for AnyMachine {
-    /// Unused. The shell has the name.
+    /// Unused. The vtable has the name.
     const NAME: &'static str = "";
     type Command = AnyValue;
     type Output = AnyValue;

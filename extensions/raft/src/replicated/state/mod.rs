@@ -7,14 +7,14 @@ mod digest;
 mod erased;
 mod queries;
 mod schedule;
-pub(super) mod shell;
 mod snapshots;
+pub(super) mod vtable;
 
 pub(super) use self::applied::Applied;
 pub(super) use self::apply_timer::ApplyTimer;
-pub(super) use self::changes::Changes;
+pub(super) use self::changes::ChangeCounter;
 pub(super) use self::digest::loose_digest;
 pub(crate) use self::erased::{AnyMachine, AnyTypes, AnyValue};
 pub(super) use self::queries::Queries;
-pub(super) use self::shell::Shell;
-pub(super) use self::snapshots::{Snapshots, Summary};
+pub(super) use self::snapshots::{SnapshotSummary, Snapshots};
+pub(super) use self::vtable::Vtable;

@@ -1,7 +1,7 @@
-//! [`Queries`]: answers all waiting queries of the local copy in one turn of the state machine.
+//! [`Queries`]: answers all waiting queries of the local copy in one request to the state machine.
 //!
-//! openraft takes several steps for each request to the state machine. Without a shared turn, the
-//! watchers that one change has woken would end one by one.
+//! openraft takes several steps for each request to the state machine. Without a shared request,
+//! the watchers that one change has woken would end one by one.
 
 use std::future::ready;
 use std::mem;
@@ -17,10 +17,10 @@ use crate::replicated::replica::RaftMember;
 
 /// The queries that wait for one replica's state machine. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Queries(Arc<Mutex<Vec<Weak<Slot>>>>);
+pub(crate) struct Queries(Arc<Mutex<Vec<Weak<PendingQuery>>>>);
 
 /// A query until it is answered. Its request to openraft owns it, and drops it if openraft ends.
-type Slot = Mutex<Option<Box<dyn FnOnce(&AnyMachine) + Send>>>;
+type PendingQuery = Mutex<Option<Box<dyn FnOnce(&AnyMachine) + Send>>>;
 
 impl Queries {
     /// Runs `query` on the state that `member` has now, or on a later one. Returns `None` if the
@@ -37,7 +37,7 @@ impl Queries {
             }
         };
 
-        let slot: Arc<Slot> = Arc::new(Mutex::new(Some(Box::new(run))));
+        let slot: Arc<PendingQuery> = Arc::new(Mutex::new(Some(Box::new(run))));
         lock(&self.0).push(Arc::downgrade(&slot));
 
         // openraft's `with_state_machine` would log an error whenever a caller has given up.

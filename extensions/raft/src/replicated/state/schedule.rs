@@ -29,7 +29,7 @@ pub(crate) enum Schedule {
 }
 
 /// The least that stays in the log behind a snapshot.
-pub(crate) struct Kept {
+pub(crate) struct Retention {
     pub(crate) entries: u64,
     pub(crate) len: usize,
 }
@@ -86,12 +86,12 @@ impl Schedule {
     /// Returns what stays behind a snapshot of `snapshot_len` bytes. It is at least as many bytes.
     /// So a follower that receives an earlier snapshot still finds the entries after it, if its
     /// link is faster than the writes.
-    pub(crate) fn kept(&self, snapshot_len: usize) -> Kept {
+    pub(crate) fn kept(&self, snapshot_len: usize) -> Retention {
         match self {
             Self::Every(every) => {
-                Kept { entries: KEPT_ENTRIES_MAX.min(every / 5), len: snapshot_len }
+                Retention { entries: KEPT_ENTRIES_MAX.min(every / 5), len: snapshot_len }
             }
-            Self::ByBytes(_) => Kept { entries: 0, len: snapshot_len.max(KEPT_LEN_MIN) },
+            Self::ByBytes(_) => Retention { entries: 0, len: snapshot_len.max(KEPT_LEN_MIN) },
         }
     }
 }

@@ -34,12 +34,12 @@ const REQUEST_EVERY: Duration = Duration::from_secs(1);
 
 /// The size and the hash of a snapshot's data.
 #[derive(Clone, Copy)]
-pub(crate) struct Summary {
+pub(crate) struct SnapshotSummary {
     len: usize,
     hash: Option<u64>,
 }
 
-impl Summary {
+impl SnapshotSummary {
     /// Summarises data that the codec has decoded. It reads all bytes.
     pub(crate) fn of(data: &[u8]) -> Self {
         Self { len: data.len(), hash: digest(data) }
@@ -48,19 +48,19 @@ impl Summary {
 
 /// The schedule of one replica's snapshots, and the result of comparing them.
 pub(crate) struct Snapshots {
-    state: Mutex<State>,
-    /// Notified when `State::copied` has changed.
+    state: Mutex<SnapshotsState>,
+    /// Notified when `SnapshotsState::copied` has changed.
     has_copy: Notify,
-    /// Notified when `State::overdue` has changed.
+    /// Notified when `SnapshotsState::overdue` has changed.
     has_overdue: Notify,
 }
 
-struct State {
+struct SnapshotsState {
     schedule: Schedule,
     /// The index at which the state machine has last copied its state.
     copied: u64,
     /// The index and the summary of the latest saved snapshot.
-    latest: Option<(u64, Summary)>,
+    latest: Option<(u64, SnapshotSummary)>,
     /// The index of the latest copy that did not encode.
     failed: Option<u64>,
     /// Whether the last comparison with a leader's snapshot has shown a difference.
@@ -72,7 +72,7 @@ struct State {
 impl Snapshots {
     pub(crate) fn new(every: Option<u64>) -> Self {
         let schedule = Schedule::new(every);
-        let state = State {
+        let state = SnapshotsState {
             schedule,
             copied: 0,
             latest: None,
@@ -104,7 +104,7 @@ impl Snapshots {
     }
 
     /// Records that the log holds a snapshot up to `index`, unless it has a later one.
-    pub(crate) fn saved(&self, index: u64, summary: Summary) {
+    pub(crate) fn saved(&self, index: u64, summary: SnapshotSummary) {
         let mut state = lock(&self.state);
         if state.latest.is_none_or(|(latest, _)| latest < index) {
             state.latest = Some((index, summary));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Leadership, Next};
 use crate::replicated::leadership::facts::Facts;
-use crate::replicated::leadership::messages::{Action, Event, Round};
+use crate::replicated::leadership::messages::{Action, Event, ProbeKind};
 use crate::replicated::leadership::timers::{self, Rule};
 use crate::replicated::wire::{Ids, Position};
 
@@ -49,7 +49,7 @@ impl Leadership {
     /// Probes the node of this replica's vote, which is the leader if there is one.
     fn ask_leader(&self, facts: &Facts) -> Next {
         let leader = Ids::from_iter(facts.own.progress.map(|progress| progress.vote.node));
-        Next::Do(Action::Probe(leader, self.timing.silence_max, Round::Small))
+        Next::Do(Action::Probe(leader, self.timing.silence_max, ProbeKind::Small))
     }
 
     /// Records the leader's lag. Returns its last entry, if it has answered as the leader.

@@ -3,7 +3,7 @@
 use super::{Leadership, Next};
 use crate::handover::ASK_TIMEOUT;
 use crate::replicated::leadership::facts::Facts;
-use crate::replicated::leadership::messages::{Action, Event, Round};
+use crate::replicated::leadership::messages::{Action, Event, ProbeKind};
 use crate::replicated::leadership::timers::{self, Rule};
 
 impl Leadership {
@@ -30,14 +30,14 @@ impl Leadership {
         match (event, run) {
             // The probe tells the voter's run, so that a restart between two checks is noticed.
             (Event::Due, _) if facts.can_serve && voter != facts.id => {
-                Some(Action::Probe([voter].into(), ASK_TIMEOUT, Round::Small))
+                Some(Action::Probe([voter].into(), ASK_TIMEOUT, ProbeKind::Small))
             }
             // The voter runs. It must also be willing to lead, and have caught up.
             (Event::Probed, Some(_)) => Some(Action::FindSuccessor(vec![voter])),
             (Event::Successor(Some(_)), Some(run)) => {
                 let has_waited = self.preferred.handle_ready(facts.now, run);
                 // A leader that stops or leaves has a hand-over of its own under way.
-                (has_waited && facts.may_stand).then_some(Action::HandOver(voter))
+                (has_waited && facts.may_campaign).then_some(Action::HandOver(voter))
             }
             // A change of the group has delayed the hand-over, which says nothing of the voter.
             (Event::Skipped, _) => None,
@@ -58,9 +58,9 @@ impl Leadership {
                 return Next::Do(Action::CountFailedAccepts);
             }
             // No voter is shut out, so the failures until now do not count.
-            Event::Due => self.tenure.failed_accepts = None,
+            Event::Due => self.leader_state.failed_accepts = None,
             Event::FailedAccepts(count) => {
-                let before = self.tenure.failed_accepts.replace(count);
+                let before = self.leader_state.failed_accepts.replace(count);
                 let has_failed_again = before.is_some_and(|before| count > before);
                 if facts.can_serve && has_failed_again {
                     return Next::Do(Action::FindSuccessor(successors(facts)));

@@ -6,7 +6,7 @@ use chinwag::Code;
 
 use super::{Leadership, Next};
 use crate::replicated::leadership::facts::Facts;
-use crate::replicated::leadership::messages::{Action, Event, Round};
+use crate::replicated::leadership::messages::{Action, Event, ProbeKind};
 use crate::replicated::leadership::timers::{self, Rule};
 use crate::replicated::wire::Ids;
 
@@ -22,10 +22,10 @@ impl Leadership {
             // as learners. Such a leader serves no request, and its heartbeats prevent an election.
             Event::Due if learners.contains(&id) => return Next::Do(Action::RemoveSelf),
             Event::Due if facts.can_serve && !learners.is_empty() => {
-                return Next::Do(Action::Probe(learners.clone(), silence_max, Round::Small));
+                return Next::Do(Action::Probe(learners.clone(), silence_max, ProbeKind::Small));
             }
             // A change counts as abandoned only after a minute of unbroken checks.
-            Event::Due => self.tenure.copied_at.clear(),
+            Event::Due => self.leader_state.copied_at.clear(),
             Event::Probed => {
                 return Next::Do(Action::RemoveLearners(self.find_gone_learners(facts)));
             }
@@ -37,7 +37,7 @@ impl Leadership {
     /// Returns the probed learners that need the log no longer. Records since when each new voter
     /// has had its copy.
     fn find_gone_learners(&mut self, facts: &Facts) -> Ids {
-        let copied_before = mem::take(&mut self.tenure.copied_at);
+        let copied_before = mem::take(&mut self.leader_state.copied_at);
         let mut gone = Ids::new();
 
         for (id, reply) in self.table.replies(Rule::Learners) {
@@ -47,7 +47,7 @@ impl Leadership {
                 // It is a new voter that has its copy, and waits for a change to give it its vote.
                 Ok(_) => {
                     let copied_at = copied_before.get(&id).copied().unwrap_or(facts.now);
-                    self.tenure.copied_at.insert(id, copied_at);
+                    self.leader_state.copied_at.insert(id, copied_at);
                     facts.now.since(copied_at) >= timers::ABANDONED_AFTER
                 }
                 // Its replica has stopped, or its node has died. Any other failure may pass.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Leadership, Next, Pause};
 use crate::replicated::leadership::facts::Facts;
-use crate::replicated::leadership::messages::{Action, Event, Round};
+use crate::replicated::leadership::messages::{Action, Event, ProbeKind};
 use crate::replicated::leadership::timers::{Rule, Timing};
 
 impl Leadership {
@@ -20,7 +20,8 @@ impl Leadership {
         if event == Event::Due {
             let laggards = self.table.update_laggards(facts);
             if !laggards.is_empty() {
-                return Next::Do(Action::Probe(laggards, self.timing.progress_every, Round::Small));
+                let timeout = self.timing.progress_every;
+                return Next::Do(Action::Probe(laggards, timeout, ProbeKind::Small));
             }
         }
         Next::Wait(self.timing.progress_every.saturating_sub(elapsed))
@@ -37,8 +38,8 @@ impl Leadership {
 
         if event == Event::Probed {
             if self.loses_large_packets(facts) {
-                self.tenure.pause = Some(Pause::CannotCommit);
-                self.tenure.blocked_at = facts.committed;
+                self.leader_state.pause = Some(Pause::CannotCommit);
+                self.leader_state.blocked_at = facts.committed;
                 // `Majority` ends the pause once the others have had the time for an election.
                 self.timers.set(Rule::Majority, facts.now + election_max);
             }
@@ -48,7 +49,7 @@ impl Leadership {
         // The usual gap between two heartbeats needs no earlier check.
         let silence = facts.longest_silence_in(self.timing.verdict_every..stall_max);
         if silence >= progress_every || facts.is_any_live(&self.stalled(facts)) {
-            return Next::Do(Action::Probe(facts.other_voters(), silence_max, Round::Padded));
+            return Next::Do(Action::Probe(facts.other_voters(), silence_max, ProbeKind::Padded));
         }
         Next::Wait(progress_every - silence)
     }
@@ -56,7 +57,7 @@ impl Leadership {
     /// Returns whether a majority answers heartbeats, while the padded probes of a majority have
     /// timed out.
     fn loses_large_packets(&self, facts: &Facts) -> bool {
-        let is_heard = facts.unheard_for < self.timing.silence_max;
+        let is_heard = facts.since_quorum_ack < self.timing.silence_max;
         is_heard && facts.own.is_majority(|&voter| self.has_lost_padded_probe(voter, facts))
     }
 
@@ -79,27 +80,27 @@ impl Leadership {
         let Timing { silence_max, election_max, recheck_min, .. } = self.timing;
 
         // This leader has heard of no successor during its pause, so it tries again.
-        if self.tenure.pause.take().is_some() {
+        if self.leader_state.pause.take().is_some() {
             return Next::Wait(election_max);
         }
 
         if event == Event::Probed {
             // A commit during the probes has shown that the leader is not blocked.
-            let is_still_blocked = facts.committed == self.tenure.blocked_at;
+            let is_still_blocked = facts.committed == self.leader_state.blocked_at;
             if is_still_blocked && self.might_others_commit(facts) {
-                self.tenure.pause = Some(Pause::CannotCommit);
+                self.leader_state.pause = Some(Pause::CannotCommit);
             }
-        } else if facts.unheard_for >= silence_max {
-            self.tenure.pause = Some(Pause::Unheard);
+        } else if facts.since_quorum_ack >= silence_max {
+            self.leader_state.pause = Some(Pause::QuorumLost);
         } else if self.misses_too_many_voters(facts) {
-            self.tenure.blocked_at = facts.committed;
+            self.leader_state.blocked_at = facts.committed;
             return Next::Do(self.probe_stalled_voters(facts));
         }
 
-        if self.tenure.pause.is_some() {
+        if self.leader_state.pause.is_some() {
             return Next::Wait(election_max);
         }
-        let until_unheard = silence_max.saturating_sub(facts.unheard_for);
+        let until_unheard = silence_max.saturating_sub(facts.since_quorum_ack);
         Next::Wait(until_unheard.max(recheck_min))
     }
 
@@ -114,7 +115,7 @@ impl Leadership {
     fn probe_stalled_voters(&self, facts: &Facts) -> Action {
         let stalled = self.stalled_voters(facts);
         let answering = stalled.difference(&self.silent_voters(facts)).copied().collect();
-        Action::Probe(answering, self.timing.silence_max, Round::Padded)
+        Action::Probe(answering, self.timing.silence_max, ProbeKind::Padded)
     }
 
     /// Returns whether a majority without this leader might commit under another one.

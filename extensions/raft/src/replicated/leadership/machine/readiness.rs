@@ -11,7 +11,7 @@ impl Leadership {
     pub(super) fn judge_readiness(&mut self, facts: &Facts) -> Next {
         // No leader calls a leader. For it, the last answer of a majority counts as that call.
         if facts.can_serve {
-            self.handle_leader_heard(facts.now - facts.unheard_for);
+            self.handle_leader_heard(facts.now - facts.since_quorum_ack);
         }
 
         let unready = self.why_unready(facts);
@@ -52,7 +52,7 @@ impl Leadership {
             Some(Unready::Rival(rival))
         } else if self.is_caught_up(facts.now) {
             None
-        } else if facts.tenure.is_some() {
+        } else if facts.elected_with.is_some() {
             // A leader has every entry, so it waits for the disks or for `apply`.
             Some(Unready::LeaderBehind)
         } else {
@@ -62,8 +62,8 @@ impl Leadership {
 
     /// Returns the most specific reason why a voter that hears no leader is not ready.
     fn why_voter_lacks_leader(&self, facts: &Facts) -> Unready {
-        // A replica has a floor if it has joined an existing group with an empty log.
-        let has_joined = facts.own.progress.is_some_and(|progress| progress.floor.is_some());
+        // A replica has a vote watermark if it has joined an existing group with an empty log.
+        let has_joined = facts.own.progress.is_some_and(|progress| progress.watermark.is_some());
 
         if has_joined && facts.awaits_founders {
             // The program may have meant to found a second group under a name that is in use.
@@ -84,7 +84,7 @@ impl Leadership {
         self.is_voter(facts) && !self.contact.is_outside && !self.hears_leader(facts.now)
     }
 
-    /// Returns whether the replica's own log, or else its admission, makes it a voter.
+    /// Returns whether the replica's own log, or else its bootstrap, makes it a voter.
     fn is_voter(&self, facts: &Facts) -> bool {
         let voters = facts.own.all_voters();
 
@@ -96,7 +96,7 @@ impl Leadership {
         }
 
         // A partial log may lack the very entry that has added this replica.
-        let is_log_partial = voters.is_empty() || facts.is_below_floor;
+        let is_log_partial = voters.is_empty() || facts.is_below_watermark;
         is_log_partial && self.contact.is_named_voter
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Leadership, Next};
 use crate::replicated::history::is_left_out;
 use crate::replicated::leadership::facts::Facts;
-use crate::replicated::leadership::messages::{Action, Event, Round};
+use crate::replicated::leadership::messages::{Action, Event, ProbeKind};
 use crate::replicated::leadership::timers::Rule;
 use crate::replicated::wire::ProbeAnswer;
 
@@ -53,8 +53,8 @@ impl Leadership {
         self.search_interval = longer.min(self.timing.election_max);
 
         self.contact.known.extend(facts.own.all_voters());
-        let round = Round::Search(facts.own.progress.unwrap_or_default());
-        Next::Do(Action::Probe(self.contact.known.clone(), self.timing.silence_max, round))
+        let kind = ProbeKind::Search(facts.own.progress.unwrap_or_default());
+        Next::Do(Action::Probe(self.contact.known.clone(), self.timing.silence_max, kind))
     }
 
     /// Learns the voters from the answers to a search. Returns the action of a learner that has

@@ -10,8 +10,8 @@ use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::Instant;
 
 use super::super::facts::{Facts, Follower};
-use super::super::messages::{Action, Event, Round, Unready};
-use super::super::table::Reply;
+use super::super::messages::{Action, Event, ProbeKind, Unready};
+use super::super::table::ProbeReply;
 use super::super::timers::Rule;
 use super::super::{Leadership, Pause, Timing};
 use super::{millis, secs};
@@ -252,10 +252,10 @@ impl Group {
         Some(Event::Done)
     }
 
-    fn reply(&self, from: u64, to: u64, round: Round) -> Reply {
+    fn reply(&self, from: u64, to: u64, round: ProbeKind) -> ProbeReply {
         let is_lost = [from, to].iter().any(|id| match self.nodes[id].link {
             Link::Up | Link::Transferring => false,
-            Link::SmallPacketsOnly => round == Round::Padded,
+            Link::SmallPacketsOnly => round == ProbeKind::Padded,
             Link::Cut | Link::Dead => true,
         });
         if is_lost { Err(Code::DeadlineExceeded) } else { Ok(self.answer(to)) }
@@ -282,7 +282,7 @@ impl Group {
     fn facts(&self, id: u64) -> Facts {
         let node = &self.nodes[&id];
         let is_elected = id == self.leader.node;
-        let unheard_for = self.now.since(self.of_majority(|node| node.answered));
+        let since_quorum_ack = self.now.since(self.of_majority(|node| node.answered));
         let mut followers = BTreeMap::new();
         for (other, peer) in &self.nodes {
             let gets_log = self.voters.contains(other) || self.learners.contains(other);
@@ -302,13 +302,13 @@ impl Group {
             shard: self.shard,
             own: self.answer(id),
             leader: Some(self.leader),
-            tenure: is_elected.then_some(self.leader),
-            can_serve: is_elected && self.voters.contains(&id) && unheard_for < secs(2),
-            unheard_for,
+            elected_with: is_elected.then_some(self.leader),
+            can_serve: is_elected && self.voters.contains(&id) && since_quorum_ack < secs(2),
+            since_quorum_ack,
             committed: entry(self.committed),
             followers,
             learners: self.learners.clone(),
-            may_stand: !node.is_leaving,
+            may_campaign: !node.is_leaving,
             is_disk_hung: node.syncing.is_some_and(|(began, _)| self.now.since(began) >= secs(5)),
             ..Facts::default()
         }

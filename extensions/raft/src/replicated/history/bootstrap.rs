@@ -1,4 +1,4 @@
-//! Decides when a replica with an empty log may take part.
+//! [`Bootstrap`]: decides when a replica with an empty log is admitted to its group.
 //!
 //! Such a replica cannot tell a new group from a lost disk. After a loss it has forgotten its votes
 //! and the entries that it acknowledged, so it could follow a deposed leader or elect one that
@@ -9,7 +9,7 @@
 //!   the group.
 //! - Otherwise it waits for answers from enough voters to intersect every majority. It cannot
 //!   have promised more than their highest vote and their longest log, so it adopts these as its
-//!   own vote and as its [floor](crate::member::Member::floor).
+//!   own vote and as its [vote watermark](crate::member::Member::watermark).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,18 +20,18 @@ use crate::shards::preferred;
 
 /// How a replica enters its group.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
+pub(crate) enum Bootstrap {
     /// The replica founds a new group by writing entry 0. `with` lists the runs (see
     /// `ProbeAnswer::run`) of all founders. If `is_first`, this replica starts the first
     /// election.
     Found { with: Vec<u64>, is_first: bool },
-    /// The replica joins a group that has a history, and adopts this vote, this floor and the
-    /// id of the group, if an answer had one.
-    Join { vote: Ballot, floor: Option<Position>, group: Option<u64> },
+    /// The replica joins a group that has a history, and adopts this vote, this vote watermark and
+    /// the id of the group, if an answer had one.
+    Join { vote: Ballot, watermark: Option<Position>, group: Option<u64> },
 }
 
 /// A replica with an empty log.
-pub(crate) struct Applicant<'a> {
+pub(crate) struct EmptyReplica<'a> {
     pub(crate) id: u64,
     pub(crate) run: u64,
     pub(crate) shard: Option<u64>,
@@ -40,16 +40,16 @@ pub(crate) struct Applicant<'a> {
     pub(crate) permission: Permission,
 }
 
-impl Applicant<'_> {
+impl EmptyReplica<'_> {
     /// Decides from the probe answers of other nodes how this replica may enter the group. An error
     /// describes the missing condition, and completes the sentence "the replica waits for".
-    pub(crate) fn decide(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
+    pub(crate) fn decide(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Bootstrap, String> {
         // A founder saw this very run with an empty log, so this run has lost no promise.
         let founder = answers.values().find(|answer| answer.founded_with.contains(&self.run));
         if let Some(founder) = founder
             && self.permission != Permission::Forbidden
         {
-            return Ok(Admission::Found {
+            return Ok(Bootstrap::Found {
                 with: founder.founded_with.clone(),
                 is_first: self.is_first(answers),
             });
@@ -60,14 +60,14 @@ impl Applicant<'_> {
 
     /// Joins the first group, in the order of their ids, whose answers suffice. If there is none,
     /// the error is that of the last group.
-    fn join_any(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
+    fn join_any(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Bootstrap, String> {
         let mut groups: BTreeSet<u64> = answers.values().filter_map(ProbeAnswer::group).collect();
         // If no answer has an id, they all count as one group without an id.
         let last = groups.pop_last();
 
         for group in groups {
-            if let Ok(admission) = self.join_group(answers, Some(group)) {
-                return Ok(admission);
+            if let Ok(bootstrap) = self.join_group(answers, Some(group)) {
+                return Ok(bootstrap);
             }
         }
         self.join_group(answers, last)
@@ -78,11 +78,35 @@ impl Applicant<'_> {
         &self,
         answers: &BTreeMap<u64, ProbeAnswer>,
         group: Option<u64>,
-    ) -> Result<Admission, String> {
+    ) -> Result<Bootstrap, String> {
         // Answers of different groups never count together. One without an id counts for any.
-        let mut own = answers.clone();
-        own.retain(|_, answer| answer.group().is_none_or(|id| Some(id) == group));
-        join(self.id, &own, group)
+        let mut answers = answers.clone();
+        answers.retain(|_, answer| answer.group().is_none_or(|id| Some(id) == group));
+
+        let watermark = reach(answers.values());
+        // A replica that is still catching up may know only earlier voters.
+        let newest =
+            ending_at(&answers, watermark).ok_or("an answer from a voter that has caught up")?;
+
+        // Half of a set intersects every majority of it. During a change, both sets must suffice.
+        for voters in &newest.voters {
+            let is_running =
+                |id: &&u64| answers.get(id).is_some_and(|answer| answer.progress.is_some());
+            let heard = voters.iter().filter(is_running).count();
+            let needed = voters.len().div_ceil(2);
+            if heard < needed {
+                let awaited = voters.iter().filter(|id| **id != self.id && !is_running(id));
+                let awaited: Ids = awaited.copied().collect();
+                return Err(format!(
+                    "{needed} of the voters {voters:?} to answer with a log, since its own is \
+                     empty; {heard} did, and the voters {awaited:?} did not"
+                ));
+            }
+        }
+
+        let logs = answers.values().filter_map(|answer| answer.progress);
+        let vote = logs.map(|progress| progress.vote).max().unwrap_or_default();
+        Ok(Bootstrap::Join { vote, watermark, group })
     }
 
     /// Returns whether this replica is the preferred leader among the voters that have answered.
@@ -93,7 +117,7 @@ impl Applicant<'_> {
     }
 
     /// Decides whether this replica may found the group, given `answers` without any history.
-    fn found(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Admission, String> {
+    fn found(&self, answers: &BTreeMap<u64, ProbeAnswer>) -> Result<Bootstrap, String> {
         let voters = self.voters;
         if self.permission == Permission::Forbidden {
             return Err(
@@ -126,7 +150,7 @@ impl Applicant<'_> {
         }
 
         with.push(self.run);
-        Ok(Admission::Found { with, is_first: self.is_first(answers) })
+        Ok(Bootstrap::Found { with, is_first: self.is_first(answers) })
     }
 
     /// Returns the run of the voter `id`, if its `answer` shows that it would found the same group.
@@ -148,37 +172,6 @@ impl Applicant<'_> {
         }
         Ok(answer.run)
     }
-}
-
-/// Decides whether the answers of one group suffice for the replica `own_id` to join it.
-fn join(
-    own_id: u64,
-    answers: &BTreeMap<u64, ProbeAnswer>,
-    group: Option<u64>,
-) -> Result<Admission, String> {
-    let floor = reach(answers.values());
-    // A replica that is still catching up may know only earlier voters.
-    let newest = ending_at(answers, floor).ok_or("an answer from a voter that has caught up")?;
-
-    // Half of a set intersects every majority of it. During a change, both sets must suffice.
-    for voters in &newest.voters {
-        let is_admitted =
-            |id: &&u64| answers.get(id).is_some_and(|answer| answer.progress.is_some());
-        let heard = voters.iter().filter(is_admitted).count();
-        let needed = voters.len().div_ceil(2);
-        if heard < needed {
-            let awaited = voters.iter().filter(|id| **id != own_id && !is_admitted(id));
-            let awaited: Ids = awaited.copied().collect();
-            return Err(format!(
-                "{needed} of the voters {voters:?} to answer with a log, since its own is empty; \
-                 {heard} did, and the voters {awaited:?} did not"
-            ));
-        }
-    }
-
-    let logs = answers.values().filter_map(|answer| answer.progress);
-    let vote = logs.map(|progress| progress.vote).max().unwrap_or_default();
-    Ok(Admission::Join { vote, floor, group })
 }
 
 /// Returns whether `id` is no voter in the most recent log among `answers`. Returns false if that
@@ -203,6 +196,6 @@ pub(crate) fn has_history<'a>(answers: impl Iterator<Item = &'a ProbeAnswer>) ->
 fn reach<'a>(answers: impl Iterator<Item = &'a ProbeAnswer>) -> Option<Position> {
     answers
         .filter_map(|answer| answer.progress)
-        .filter_map(|progress| progress.last.max(progress.floor))
+        .filter_map(|progress| progress.last.max(progress.watermark))
         .max()
 }

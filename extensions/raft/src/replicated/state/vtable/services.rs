@@ -1,4 +1,5 @@
-//! [`Named`]: gives the service of replicas the name of `S`, and the two methods with its types.
+//! [`NamedService`]: gives the service of replicas the name of `S`, and the two methods with its
+//! types.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -22,13 +23,13 @@ use crate::{ReplicaError, StateMachine};
 /// Serves `replica` on `node`, as its shard or as the unnumbered group.
 pub(super) fn add<S: StateMachine>(node: &Node, replica: Arc<Replica>) -> Result<(), ReplicaError> {
     let Some(shard) = replica.shared.name.shard else {
-        let service = Named::<S, Replica>(replica, PhantomData);
+        let service = NamedService::<S, Replica>(replica, PhantomData);
         return node.add_service(service).map_err(ReplicaError::Service);
     };
 
     // From the second shard on, this fails because the service is there.
-    let refusal = node.add_service(Named::<S, Shards>(Arc::default(), PhantomData)).err();
-    match node.service::<Named<S, Shards>>() {
+    let refusal = node.add_service(NamedService::<S, Shards>(Arc::default(), PhantomData)).err();
+    match node.service::<NamedService<S, Shards>>() {
         Some(shards) => shards.0.insert(shard, replica),
         None => Err(ReplicaError::Service(refusal.unwrap_or(AddServiceError::Closed))),
     }
@@ -37,18 +38,18 @@ pub(super) fn add<S: StateMachine>(node: &Node, replica: Arc<Replica>) -> Result
 /// Undoes [`add`].
 pub(super) fn remove<S: StateMachine>(node: &Node, shard: Option<u64>) {
     let Some(shard) = shard else {
-        node.remove_service::<Named<S, Replica>>();
+        node.remove_service::<NamedService<S, Replica>>();
         return;
     };
-    if let Some(shards) = node.service::<Named<S, Shards>>() {
+    if let Some(shards) = node.service::<NamedService<S, Shards>>() {
         shards.0.remove(shard);
     }
 }
 
 /// The service of the replicas `R`, whose state machine is `S`.
-pub(crate) struct Named<S, R>(Arc<R>, PhantomData<fn(S)>);
+pub(crate) struct NamedService<S, R>(Arc<R>, PhantomData<fn(S)>);
 
-impl<S: StateMachine, R: Replicas> Service for Named<S, R> {
+impl<S: StateMachine, R: Replicas> Service for NamedService<S, R> {
     const NAME: &'static str = {
         let names = ServiceNames::of::<Types<S>>();
         if R::ARE_SHARDS { names.shards } else { names.unnumbered }
@@ -60,7 +61,7 @@ impl<S: StateMachine, R: Replicas> Service for Named<S, R> {
     }
 }
 
-impl<S: StateMachine, R: Replicas> Handler<Write<S>> for Named<S, R> {
+impl<S: StateMachine, R: Replicas> Handler<Write<S>> for NamedService<S, R> {
     async fn handle(
         &self,
         cx: &Context,
@@ -75,7 +76,7 @@ impl<S: StateMachine, R: Replicas> Handler<Write<S>> for Named<S, R> {
     }
 }
 
-impl<S: StateMachine, R: Replicas> Handler<Read<S>> for Named<S, R> {
+impl<S: StateMachine, R: Replicas> Handler<Read<S>> for NamedService<S, R> {
     async fn handle(
         &self,
         cx: &Context,

@@ -1,4 +1,4 @@
-//! [`Shell`]: all that a replica needs to know about the type `S` of its state machine.
+//! [`Vtable`]: all that a replica needs to know about the type `S` of its state machine.
 //!
 //! A user's crate compiles this module for each `S`, so keep it small.
 //!
@@ -6,7 +6,7 @@
 //! types.
 //!
 //! The codec chooses the form of CBOR by a round trip of the typed value, and tags the value as a
-//! whole. So the shell encodes whole entries, and never a command by itself.
+//! whole. So the vtable encodes whole entries, and never a command by itself.
 
 pub(crate) mod services;
 
@@ -36,7 +36,7 @@ type ReceivedEntry = (AnyEntry, Option<IgnoredFields>);
 pub(crate) type NeededField = for<'a> fn(&'a IgnoredFields, &[u8]) -> Option<&'a str>;
 
 /// The constants and the functions of one type of state machine.
-pub(crate) struct Shell {
+pub(crate) struct Vtable {
     pub(crate) names: ServiceNames,
     /// See [`StateMachine::IS_IN_ONCE`].
     pub(crate) is_in_once: bool,
@@ -56,7 +56,7 @@ pub(crate) struct Shell {
     pub(crate) remove_service: fn(&Node, Option<u64>),
 }
 
-impl Shell {
+impl Vtable {
     pub(crate) fn of<S: StateMachine>() -> &'static Self {
         &const {
             Self {

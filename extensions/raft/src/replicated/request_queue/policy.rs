@@ -1,4 +1,4 @@
-//! [`Policy`]: the state machine that decides when the requests at a gate begin.
+//! [`Policy`]: the state machine that decides when the requests in a queue begin.
 //!
 //! A [`Queue`] decides which request is next, and a [`Limit`] whether there is room for it. After
 //! each input, the owner calls [`Policy::poll_start`] until it returns `None`.
@@ -20,7 +20,7 @@ pub(crate) enum Limit {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Request {
+pub(crate) struct QueuedRequest {
     /// The size in bytes.
     pub(crate) len: usize,
     /// The time from the arrival to the deadline.
@@ -41,7 +41,7 @@ pub(crate) struct Policy {
     pub(crate) backlog: Backlog,
     load: Load,
     queue: Queue,
-    waiting: BTreeMap<Ticket, Request>,
+    waiting: BTreeMap<Ticket, QueuedRequest>,
     /// The timeouts of the waiting requests.
     timeouts: BTreeSet<(Duration, Ticket)>,
 }
@@ -59,7 +59,7 @@ impl Policy {
     }
 
     /// Begins a new request at once, or puts it into the queue.
-    pub(crate) fn enter(&mut self, request: Request, now: Instant) -> (Ticket, Entered) {
+    pub(crate) fn enter(&mut self, request: QueuedRequest, now: Instant) -> (Ticket, Entered) {
         // The cost of a command is unknown, so all places have one size.
         let ticket = self.queue.ticket(1, now);
 
@@ -104,7 +104,7 @@ impl Policy {
         Some((ticket, self.begin(request, now)))
     }
 
-    fn has_room_for(&mut self, request: Request, now: Instant) -> bool {
+    fn has_room_for(&mut self, request: QueuedRequest, now: Instant) -> bool {
         match self.limit {
             Limit::Count(count_max) => self.load.count < count_max,
             // A lone request always begins. Otherwise bad measurements could never be replaced.
@@ -117,7 +117,7 @@ impl Policy {
     }
 
     /// Returns the times of the waiting requests, of which `next` would begin first.
-    fn demand(&self, next: Request, now: Instant) -> Demand {
+    fn demand(&self, next: QueuedRequest, now: Instant) -> Demand {
         let timeout_min = self.timeouts.first().map(|&(timeout, _)| timeout);
         let oldest_since = self.queue.oldest().map(|ticket| ticket.since);
         Demand {
@@ -129,7 +129,7 @@ impl Policy {
     }
 
     /// Adds `request` to the load.
-    const fn begin(&mut self, request: Request, now: Instant) -> Start {
+    const fn begin(&mut self, request: QueuedRequest, now: Instant) -> Start {
         self.load.count += 1;
         self.load.len += request.len;
         self.backlog.start(self.load, now)

@@ -1,5 +1,5 @@
-//! [`Life`]: the task that loads a replica's log, gets the replica admitted to its group, runs it,
-//! and closes the log at the end.
+//! [`ReplicaTask`]: the task that loads a replica's log, gets the replica admitted to its group,
+//! runs it, and closes the log at the end.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,12 +23,12 @@ use tokio::sync::SetOnce;
 use super::departures;
 use super::service::{RaftMember, Replica};
 use crate::failover::watch_silence;
-use crate::log::Mark;
+use crate::log::MetadataKey;
 use crate::replicated::TARGET;
 use crate::replicated::bridge::machine_of;
 use crate::replicated::handle::Operator;
 use crate::replicated::history::{
-    Admission, Applicant, Owner, cluster_name, first_term, is_left_out, is_other_kind, witness,
+    Bootstrap, EmptyReplica, Owner, cluster_name, first_term, is_left_out, is_other_kind, witness,
 };
 use crate::replicated::leadership::{GroupMetrics, Monitor, drive};
 use crate::replicated::name::GroupName;
@@ -77,7 +77,7 @@ impl Signals {
 }
 
 /// The task of a replica whose service was added to its node.
-pub(crate) struct Life {
+pub(crate) struct ReplicaTask {
     pub(crate) node: WeakNode,
     pub(crate) replica: Arc<Replica>,
     pub(crate) voters: Ids,
@@ -92,28 +92,28 @@ pub(crate) struct Life {
 }
 
 /// Reports `Stopped` to the handles when the node ends and drops this task.
-impl Drop for Life {
+impl Drop for ReplicaTask {
     fn drop(&mut self) {
         let _may_have_ended = self.signals.ended.set(ReplicaError::Stopped);
     }
 }
 
 /// The terms on which a replica takes part in its group.
-struct Admitted {
-    /// See [`Member::floor`](crate::member::Member::floor).
-    floor: Option<Position>,
+struct Bootstrapped {
+    /// See [`Member::watermark`](crate::member::Member::watermark).
+    watermark: Option<Position>,
     /// The group's first term, if this replica starts the first election.
     elects_at: Option<u64>,
 }
 
-impl Life {
+impl ReplicaTask {
     /// Runs the replica until it is stopped or fails, and then reports its end to the handles.
     pub(crate) async fn run(self, state: AnyMachine, config: Config, series: GroupMetrics) {
         let GroupName { machine: group, shard } = self.replica.shared.name;
         let stop = async {
             self.signals.stop.wait().await;
             if let Some(member) = self.replica.member.get() {
-                member.withdraw().await;
+                member.step_down().await;
             }
             witness::save_in_time(&self.replica).await;
             Err(ReplicaError::Stopped)
@@ -130,7 +130,7 @@ impl Life {
         self.set_final_condition(&end);
 
         if let Some(node) = self.node.upgrade() {
-            (self.replica.shared.shell.remove_service)(&node, shard);
+            (self.replica.shared.vtable.remove_service)(&node, shard);
         }
         if let Some(member) = self.replica.member.get() {
             let _already_stopped = member.raft.shutdown().await;
@@ -181,54 +181,56 @@ impl Life {
 
         self.claim_log().await?;
         let mut known = self.voters.clone();
-        let Admitted { floor, elects_at } = self.admit(&mut known).await?;
-        if floor.is_some() {
+        let Bootstrapped { watermark, elects_at } = self.bootstrap(&mut known).await?;
+        if watermark.is_some() {
             shared.founders.save(&self.log).await?;
         }
 
-        let member = self.start_member(state, config, floor).await?;
+        let member = self.start_member(state, config, watermark).await?;
         let _may_be_set = self.signals.started.set(());
         shared.leadership().contact.known = known;
 
         let end = or(self.until_other_group(&member), self.until_failure(&member, elects_at));
         let guards = or(
             shared.rivals.search(&member, shared),
-            watch_silence(&member, shared.timing.stand_after),
+            watch_silence(&member, shared.timing.campaign_after),
         );
         let guards = or(guards, departures::watch(&self.replica, &member));
         let endless = or(drive(&self.replica, &member, &mut monitor), guards);
         Err(or(end, async { match endless.await {} }).await)
     }
 
-    /// Reads the admission of an earlier run from the log, or else waits for a new one. It adds the
+    /// Reads the bootstrap of an earlier run from the log, or else waits for a new one. It adds the
     /// voters that other replicas report to `known`.
-    async fn admit(&self, known: &mut Ids) -> io::Result<Admitted> {
+    async fn bootstrap(&self, known: &mut Ids) -> io::Result<Bootstrapped> {
         let shared = &self.replica.shared;
         let last = shared.entry_log().get_log_state().await?.last_log_id;
         let has_entries = last.is_some_and(|last| last.index > 0);
         shared.founders.load(&self.log, has_entries)?;
 
-        // A floor is a history too, although the replica may not have copied any entry yet.
-        let saved_floor = self.log.mark::<Option<Position>>(Mark::Floor)?;
-        let reach = last.map(Position::from).max(saved_floor.flatten());
+        // A vote watermark is a history too, although the replica may not have copied any entry
+        // yet.
+        let saved_watermark = self.log.metadata::<Option<Position>>(MetadataKey::VoteWatermark)?;
+        let reach = last.map(Position::from).max(saved_watermark.flatten());
         let has_history = reach.is_some_and(|reach| reach.index > 0);
         self.replica.with_base_answer(|answer| answer.may_found = self.may_found && !has_history);
 
-        if let Some(floor) = saved_floor {
-            return Ok(Admitted { floor, elects_at: None });
+        if let Some(watermark) = saved_watermark {
+            return Ok(Bootstrapped { watermark, elects_at: None });
         }
         if has_history {
-            // The log was written under `crate::start`, which has no admission and saves no floor.
-            return Ok(Admitted { floor: None, elects_at: None });
+            // The log was written under `crate::start`, which has no bootstrap and saves no vote
+            // watermark.
+            return Ok(Bootstrapped { watermark: None, elects_at: None });
         }
 
         self.replica.with_base_answer(|answer| {
             answer.waits_for = "the other replicas to answer".into();
         });
-        // `Replicated::start` does not wait for other nodes, so it returns before the admission.
+        // `Replicated::start` does not wait for other nodes, so it returns before the bootstrap.
         let _is_the_first = self.signals.started.set(());
-        let admission = self.apply_for_admission(known).await;
-        self.enter(admission).await
+        let bootstrap = self.discover_group(known).await;
+        self.save_bootstrap(bootstrap).await
     }
 
     /// Starts openraft, which applies the committed entries, and then lets the service use it.
@@ -236,18 +238,18 @@ impl Life {
         &self,
         state: AnyMachine,
         config: Config,
-        floor: Option<Position>,
+        watermark: Option<Position>,
     ) -> io::Result<Arc<RaftMember>> {
         let shared = &self.replica.shared;
         let node = self.node.clone();
         let log = shared.entry_log();
-        let names = shared.shell.names;
+        let names = shared.vtable.names;
         shared.identity.load()?;
 
         let machine = machine_of(shared.clone(), state, node.runtime());
-        let floor = floor.map(Into::into);
+        let watermark = watermark.map(Into::into);
         let member =
-            RaftMember::start(node, names, config, log, machine, floor, Some(shared.clone()));
+            RaftMember::start(node, names, config, log, machine, watermark, Some(shared.clone()));
         let member = member.await.map_err(io::Error::other)?;
 
         // The handlers read openraft's metrics, which show an empty log until it has answered this.
@@ -270,7 +272,7 @@ impl Life {
     /// tracks the founders. Returns the replica's end when either fails, or openraft ends.
     async fn until_failure(&self, member: &RaftMember, elects_at: Option<u64>) -> ReplicaError {
         if let Some(term) = elects_at {
-            self.stand_first(member, term).await;
+            self.campaign_first(member, term).await;
         }
 
         let shared = &self.replica.shared;
@@ -289,7 +291,7 @@ impl Life {
     }
 
     /// Returns why the replica ends, after openraft has ended or compaction has failed with
-    /// `error`. If the replica was the leader, asks a successor to stand.
+    /// `error`. If the replica was the leader, asks a successor to campaign.
     async fn failure(&self, member: &RaftMember, error: Option<io::Error>) -> ReplicaError {
         // A node that ends drops its tasks in any order, so openraft may have gone before this one.
         if self.node.runtime().has_ended() {
@@ -299,7 +301,7 @@ impl Life {
         let fatal = member.raft.metrics().borrow_watched().running_state.clone().err();
         let cause = fatal.map(io::Error::other).or(error);
         let cause = cause.unwrap_or_else(|| io::Error::other("openraft has panicked"));
-        handover::abdicate(member).await;
+        handover::send_timeout_now(member).await;
 
         // Prefer the log's own error, which is clearer than openraft's wrapping of it.
         match self.log.failure() {
@@ -310,23 +312,23 @@ impl Life {
 
     /// Checks that the log belongs to this replica, and saves that if the log has no owner yet.
     async fn claim_log(&self) -> Result<(), ReplicaError> {
-        if self.log.mark::<bool>(Mark::Backup)?.is_some() {
+        if self.log.metadata::<bool>(MetadataKey::Backup)?.is_some() {
             let why = "its file is a backup; make a new group of it with `Replicated::recover`";
             return Err(ReplicaError::Invalid(why.into()));
         }
 
         let name = self.replica.shared.name;
-        let shell = self.replica.shared.shell;
-        let own = Owner::new(shell, name, self.node.runtime().id());
-        let saved = self.log.mark::<Owner>(Mark::Owner)?;
+        let vtable = self.replica.shared.vtable;
+        let own = Owner::new(vtable, name, self.node.runtime().id());
+        let saved = self.log.metadata::<Owner>(MetadataKey::Owner)?;
         if let Some(owner) = &saved
             && (owner.group() != own.group() || owner.node() != own.node())
         {
             let group = owner.group().into();
             return Err(ReplicaError::OtherOwner { group, node: owner.node() });
         }
-        if is_other_kind(shell, &self.log)? {
-            return Err(ReplicaError::OtherKind { needs_once: !shell.is_in_once });
+        if is_other_kind(vtable, &self.log)? {
+            return Err(ReplicaError::OtherKind { needs_once: !vtable.is_in_once });
         }
         cluster_name::check(&self.node.upgrade().ok_or(ReplicaError::Stopped)?, &self.log)?;
         if saved.is_some() {
@@ -334,18 +336,20 @@ impl Life {
         }
 
         // A log with a vote and no owner was written under `crate::start`, which has no shards.
-        if name.shard.is_some() && self.log.mark::<VoteOf<AnyTypes>>(Mark::Vote)?.is_some() {
+        if name.shard.is_some()
+            && self.log.metadata::<VoteOf<AnyTypes>>(MetadataKey::Vote)?.is_some()
+        {
             return Err(ReplicaError::Invalid("its file is of a group without a number".into()));
         }
-        Ok(self.log.save_mark(Mark::Owner, own).await?)
+        Ok(self.log.save_metadata(MetadataKey::Owner, own).await?)
     }
 
     /// Probes the other replicas until their answers admit this one. It adds the voters that they
     /// report to `known`.
-    async fn apply_for_admission(&self, known: &mut Ids) -> Admission {
+    async fn discover_group(&self, known: &mut Ids) -> Bootstrap {
         let shared = &self.replica.shared;
         let GroupName { machine: group, shard } = shared.name;
-        let peers = Peers::new(Origin::Node(self.node.clone()), shared.shell.names, shard);
+        let peers = Peers::new(Origin::Node(self.node.clone()), shared.vtable.names, shard);
         let runtime = &peers.runtime;
         let run = self.replica.with_base_answer(|answer| answer.run);
         let id = runtime.id().get();
@@ -364,17 +368,17 @@ impl Life {
             shared.founders.prefer_own_group(&mut answers);
 
             let permission = shared.permit.permission();
-            let applicant = Applicant { id, run, shard, voters: &self.voters, permission };
-            let decision = applicant.decide(&answers);
+            let empty = EmptyReplica { id, run, shard, voters: &self.voters, permission };
+            let decision = empty.decide(&answers);
             let is_moved = shard.is_some() && !shared.is_learner && is_left_out(id, &answers);
             self.record_round(id, &answers, &decision, is_moved);
 
-            let would_found = matches!(decision, Ok(Admission::Found { .. }));
+            let would_found = matches!(decision, Ok(Bootstrap::Found { .. }));
             let was_founded = answers.values().any(|answer| answer.founded_with.contains(&run));
             let is_unasked = |member: &u64| *member != id && !asked.contains(member);
             let missing = match decision {
                 // A group exists already, so there is no risk of founding a second one.
-                Ok(admission) if !would_found || was_founded => return admission,
+                Ok(bootstrap) if !would_found || was_founded => return bootstrap,
                 // This round has left out a member, which may hold the group.
                 Ok(_) if !asks_all && peers.live().iter().any(is_unasked) => {
                     asks_all = true;
@@ -384,7 +388,7 @@ impl Life {
                 Ok(_) if !silent.is_empty() && runtime.now().mono.since(began) < SILENCE_WAIT => {
                     format!("the nodes {silent:?} to say whether they hold an existing group")
                 }
-                Ok(admission) => return admission,
+                Ok(bootstrap) => return bootstrap,
                 Err(missing) => missing,
             };
             asks_all = would_found;
@@ -408,7 +412,7 @@ impl Life {
         &self,
         id: u64,
         answers: &BTreeMap<u64, ProbeAnswer>,
-        decision: &Result<Admission, String>,
+        decision: &Result<Bootstrap, String>,
         is_moved: bool,
     ) {
         let shared = &self.replica.shared;
@@ -416,7 +420,7 @@ impl Life {
             answers.values().any(|answer| answer.leads && answer.all_voters().contains(&id));
         shared.leadership().contact.is_named_voter |= is_named;
 
-        if let Ok(Admission::Join { group, .. }) = decision {
+        if let Ok(Bootstrap::Join { group, .. }) = decision {
             for answer in answers.values() {
                 shared.founders.observe(answer, *group);
             }
@@ -438,9 +442,9 @@ impl Life {
         self.replica.with_base_answer(|answer| answer.waits_for = missing);
     }
 
-    /// Saves an admission in the log.
-    async fn enter(&self, admission: Admission) -> io::Result<Admitted> {
-        if let Admission::Join { .. } = admission {
+    /// Saves a bootstrap in the log.
+    async fn save_bootstrap(&self, bootstrap: Bootstrap) -> io::Result<Bootstrapped> {
+        if let Bootstrap::Join { .. } = bootstrap {
             // This replica knows of a history now, but cannot report it until openraft runs.
             self.replica.with_base_answer(|answer| {
                 answer.may_found = false;
@@ -449,11 +453,12 @@ impl Life {
         }
 
         let mut log = self.replica.shared.entry_log();
-        // An earlier run may have died after it wrote entry 0 and before it saved the floor.
+        // An earlier run may have died after it wrote entry 0 and before it saved the vote
+        // watermark.
         log.truncate_after(None).await?;
 
-        let (vote, group, admitted) = match admission {
-            Admission::Found { with, is_first } => {
+        let (vote, group, bootstrapped) = match bootstrap {
+            Bootstrap::Found { with, is_first } => {
                 // All founders write the same entry, so any of them can win the first election.
                 let voters = Membership::new_with_defaults(vec![self.voters.clone()], []);
                 let first = EntryOf::<AnyTypes>::new_membership(Position::default().into(), voters);
@@ -465,29 +470,32 @@ impl Life {
                 self.replica.with_base_answer(|answer| answer.founded_with = with);
 
                 let elects_at = if is_first { Some(term) } else { None };
-                (Vote::new(term, 0), None, Admitted { floor: None, elects_at })
+                (Vote::new(term, 0), None, Bootstrapped { watermark: None, elects_at })
             }
-            Admission::Join { vote, floor, group } => {
-                (Vote::new(vote.term, vote.node), group, Admitted { floor, elects_at: None })
-            }
+            Bootstrap::Join { vote, watermark, group } => (
+                Vote::new(vote.term, vote.node),
+                group,
+                Bootstrapped { watermark, elects_at: None },
+            ),
         };
 
         log.save_vote(&vote).await?;
-        self.log.save_mark(Mark::Group, group).await?;
-        // The floor comes last, because it tells the next run that the admission is complete.
-        self.log.save_mark(Mark::Floor, admitted.floor).await?;
-        Ok(admitted)
+        self.log.save_metadata(MetadataKey::Group, group).await?;
+        // The vote watermark comes last, because it tells the next run that the bootstrap is
+        // complete.
+        self.log.save_metadata(MetadataKey::VoteWatermark, bootstrapped.watermark).await?;
+        Ok(bootstrapped)
     }
 
     /// Asks for pre-votes repeatedly while the other founders start, so that the first election
     /// need not wait for an election timeout.
-    async fn stand_first(&self, member: &RaftMember, first_term: u64) {
+    async fn campaign_first(&self, member: &RaftMember, first_term: u64) {
         let runtime = self.node.runtime();
         let metrics = member.raft.metrics();
 
         let mut pause = PAUSE_MIN;
         while pause < 2 * PAUSE_MAX
-            && member.may_stand()
+            && member.may_campaign()
             && metrics.borrow_watched().current_term == first_term
         {
             let with_pre_vote = true;
