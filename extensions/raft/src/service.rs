@@ -34,6 +34,9 @@ use crate::methods::{
 };
 use crate::verbatim;
 
+/// The data of the snapshots that the service `S` receives.
+type DataOf<S, C> = <<S as RaftService<C>>::Machine as RaftStateMachine<C>>::SnapshotData;
+
 /// The steps of the [`handlers`] in which a replica differs from a plain [`Member`]. The defaults
 /// are those of the plain member.
 pub(crate) trait RaftService<C: RaftGroup> {
@@ -85,7 +88,7 @@ pub(crate) trait RaftService<C: RaftGroup> {
         &self,
         _: &Context,
         vote: VoteOf<C>,
-        snapshot: SnapshotOf<C, <Self::Machine as RaftStateMachine<C>>::SnapshotData>,
+        snapshot: SnapshotOf<C, DataOf<Self, C>>,
     ) -> Result<SnapshotResponse<C>, Status> {
         self.member()?.install(vote, snapshot).await
     }

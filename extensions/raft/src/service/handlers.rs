@@ -8,7 +8,7 @@ use chinwag::server::{Handler, StreamHandler};
 use chinwag::{Bytes, Code, Context, Incoming, Outgoing, Raw, Status};
 use openraft::Snapshot;
 
-use super::{RaftService, check_caller, failed, owned};
+use super::{DataOf, RaftService, check_caller, failed, owned};
 use crate::group::RaftGroup;
 use crate::member::{Fsm, Member};
 use crate::methods::{
@@ -85,7 +85,7 @@ macro_rules! handlers {
                 let (vote, meta) = owned(request);
 
                 let mut chunks = Chunks::new(incoming, <$c>::TRANSFER_LEN_MAX, self.received_len());
-                let snapshot = SnapshotData::receive(&mut chunks).await.map_err(failed)?;
+                let snapshot = DataOf::<Self, $c>::receive(&mut chunks).await.map_err(failed)?;
                 self.handle_install(cx, vote, Snapshot { meta, snapshot }).await.map(Cbor::new)
             }
         }
