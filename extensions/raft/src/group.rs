@@ -10,7 +10,7 @@ pub trait RaftGroup: RaftTypeConfig<NodeId = u64> {
 
     /// Whether followers start an election as soon as chinwag reports that the leader's process
     /// has ended: it has left, refuses connections, has restarted or was evicted. Default `true`. A
-    /// member with `Config::enable_elect` off lets others stand early, and does not stand itself.
+    /// member with `Config::enable_elect` off starts none, but lets the others start early.
     ///
     /// The report may be wrong. The log and reads with `ReadPolicy::ReadIndex` are safe all the
     /// same. `ReadPolicy::LeaseRead` is unsafe, because followers end the leader's lease early.

@@ -50,7 +50,8 @@ pub(crate) trait RaftService<C: RaftGroup> {
         self.member()
     }
 
-    /// Fails unless the member runs, and the caller may send it entries or a snapshot.
+    /// Fails unless the member runs, and the caller passes [`check_caller`]. It does not check the
+    /// caller's group or its vote.
     fn check_leader(&self, cx: &Context) -> Result<(), Status> {
         self.member()?;
         check_caller(cx)

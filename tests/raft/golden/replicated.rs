@@ -132,7 +132,7 @@ async fn assert_rounds<S: Kind>(group: &Replicated<S>, count: usize) {
     }
 }
 
-/// Fills both halves of a log's journal with votes, so that redb gets all earlier changes.
+/// Fills both segments of a log's journal with votes, so that redb gets all earlier changes.
 async fn empty_the_journal(disk: &Disk, file: &str) {
     let mut log = RedbLog::open_simulated(disk, file).expect("it opens");
     for term in 0..40 {

@@ -64,8 +64,8 @@ impl Founders {
         }
     }
 
-    /// Reads from `log` whether an earlier run has ended the wait. A log with entries and no such
-    /// record is a founder's, or was written by release 0.1.5 or earlier.
+    /// Reads from `log` whether an earlier run has ended the wait. A log with entries and without
+    /// `AwaitsFounder` is a founder's, or was written by release 0.1.5 or earlier.
     pub(crate) fn load(&self, log: &RedbLog, has_entries: bool) -> io::Result<()> {
         let saved = log.metadata::<bool>(MetadataKey::AwaitsFounder)?;
         let awaits = saved.unwrap_or(!has_entries);
@@ -102,8 +102,8 @@ impl Founders {
         let observed = async { *self.was_voter.wait().await };
         or(observed, in_log).await;
 
-        // Only a replica that has joined an existing group has a vote watermark, and saves the
-        // record.
+        // Only a replica that has joined an existing group has a vote watermark, and saves
+        // `AwaitsFounder`.
         if member.watermark.is_some() {
             self.save(log).await?;
         }

@@ -442,7 +442,7 @@ impl ReplicaTask {
         self.replica.with_base_answer(|answer| answer.waits_for = missing);
     }
 
-    /// Saves a bootstrap in the log.
+    /// Saves in the log the terms on which this replica founds or joins its group.
     async fn save_bootstrap(&self, bootstrap: Bootstrap) -> io::Result<Bootstrapped> {
         if let Bootstrap::Join { .. } = bootstrap {
             // This replica knows of a history now, but cannot report it until openraft runs.
