@@ -1,4 +1,4 @@
-//! [`Batch`]: entries for a follower, which can be split by their size in bytes.
+//! [`AppendBatch`]: entries for a follower, which can be split by their size in bytes.
 
 use chinwag::Bytes;
 use openraft::entry::RaftEntry;
@@ -7,12 +7,12 @@ use openraft::raft::AppendEntriesRequest;
 use crate::group::RaftGroup;
 
 /// A request, and the bytes of its entries.
-pub(super) struct Batch<C: RaftGroup> {
+pub(super) struct AppendBatch<C: RaftGroup> {
     pub(super) request: AppendEntriesRequest<C>,
     pub(super) encoded: Vec<Bytes>,
 }
 
-impl<C: RaftGroup> Batch<C> {
+impl<C: RaftGroup> AppendBatch<C> {
     /// Returns the bytes of its entries.
     pub(super) fn len(&self) -> usize {
         self.encoded.iter().map(Bytes::len).sum()
@@ -36,13 +36,11 @@ impl<C: RaftGroup> Batch<C> {
             return None;
         }
 
-        let request = AppendEntriesRequest {
-            vote: self.request.vote.clone(),
-            prev_log_id: Some(self.request.entries[count - 1].log_id()),
-            entries: self.request.entries.split_off(count),
-            leader_commit: self.request.leader_commit.clone(),
-        };
-        Some(Self { request, encoded: self.encoded.split_off(count) })
+        let mut rest = self.emptied();
+        rest.request.prev_log_id = Some(self.request.entries[count - 1].log_id());
+        rest.request.entries = self.request.entries.split_off(count);
+        rest.encoded = self.encoded.split_off(count);
+        Some(rest)
     }
 }
 

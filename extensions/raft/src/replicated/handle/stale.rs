@@ -11,7 +11,6 @@ use super::router::Router;
 use crate::network::BoxFuture;
 use crate::replicated::replica::RaftMember;
 use crate::replicated::state::{AnyMachine, AnyValue};
-use crate::replicated::wire::Outcome;
 use crate::{Replicated, StateMachine};
 
 /// The interval at which a read checks whether a new replica has its first copy.
@@ -65,10 +64,7 @@ pub(super) async fn read_copy<T: Send + 'static>(
     let member = member_with_copy(router).await?;
     let queries = router.local().ok_or_else(|| no_replica(router))?.shared.queries.clone();
 
-    match queries.ask(&member, query).await? {
-        Outcome::Done(answer) => Ok(answer),
-        _ => Err(no_replica(router)),
-    }
+    queries.ask(&member, query).await?.ok_or_else(|| no_replica(router))
 }
 
 /// Waits until the local replica has a copy of the state, and returns its member.
@@ -80,13 +76,13 @@ pub(super) async fn member_with_copy(router: &Router) -> Result<Arc<RaftMember>,
         }
 
         if let Some(member) = replica.member.get() {
-            if member.floor.is_some() && replica.shared.founders.are_awaited() {
+            if member.watermark.is_some() && replica.shared.founders.are_awaited() {
                 return Err(replica.shared.founders.refusal(router.name()));
             }
 
-            // A new replica has its copy once it has applied the entries up to its floor.
+            // A new replica has its copy once it has applied the entries up to its vote watermark.
             let applied = member.raft.watch_apply_progress().get();
-            let has_copy = applied.index() > Some(0) && applied >= member.floor;
+            let has_copy = applied.index() > Some(0) && applied >= member.watermark;
             if has_copy {
                 return Ok(member.clone());
             }

@@ -1,18 +1,20 @@
-//! [`Changes`]: counts the changes of a replica's state, and wakes its watchers.
+//! [`ChangeCounter`]: counts the changes of a replica's state, and wakes its watchers.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use tokio::sync::Notify;
 
+use crate::wait_until;
+
 /// The number of commands and snapshots that have changed the state in this run of the replica.
 #[derive(Default)]
-pub(crate) struct Changes {
+pub(crate) struct ChangeCounter {
     count: AtomicU64,
     /// tokio's `watch` would wake the watchers in a random order, which no simulation can repeat.
     changed: Notify,
 }
 
-impl Changes {
+impl ChangeCounter {
     /// Counts one change. Call it from the state machine's task, so that a query there reads the
     /// count of its own state.
     pub(crate) fn note(&self) {
@@ -26,13 +28,6 @@ impl Changes {
 
     /// Waits until the count is above `seen`.
     pub(crate) async fn after(&self, seen: u64) {
-        loop {
-            // The wait begins before the check, so that a change between the two is not missed.
-            let changed = self.changed.notified();
-            if self.count() > seen {
-                return;
-            }
-            changed.await;
-        }
+        wait_until(&self.changed, || self.count() > seen).await;
     }
 }

@@ -20,7 +20,7 @@ use crate::network::Header;
 use crate::replicated::TARGET;
 use crate::replicated::name::GroupName;
 use crate::replicated::replica::RaftMember;
-use crate::{RedbLog, lock};
+use crate::{RedbLog, lock, wait_until};
 
 /// The key of the header that holds the index and the hash of the caller's latest snapshot.
 const HEADER: &str = "raft snapshot";
@@ -34,12 +34,12 @@ const REQUEST_EVERY: Duration = Duration::from_secs(1);
 
 /// The size and the hash of a snapshot's data.
 #[derive(Clone, Copy)]
-pub(crate) struct Summary {
+pub(crate) struct SnapshotSummary {
     len: usize,
     hash: Option<u64>,
 }
 
-impl Summary {
+impl SnapshotSummary {
     /// Summarises data that the codec has decoded. It reads all bytes.
     pub(crate) fn of(data: &[u8]) -> Self {
         Self { len: data.len(), hash: digest(data) }
@@ -48,19 +48,19 @@ impl Summary {
 
 /// The schedule of one replica's snapshots, and the result of comparing them.
 pub(crate) struct Snapshots {
-    state: Mutex<State>,
-    /// Notified when `State::copied` has changed.
+    state: Mutex<SnapshotsState>,
+    /// Notified when `SnapshotsState::copied` has changed.
     has_copy: Notify,
-    /// Notified when `State::overdue` has changed.
+    /// Notified when `SnapshotsState::overdue` has changed.
     has_overdue: Notify,
 }
 
-struct State {
+struct SnapshotsState {
     schedule: Schedule,
     /// The index at which the state machine has last copied its state.
     copied: u64,
     /// The index and the summary of the latest saved snapshot.
-    latest: Option<(u64, Summary)>,
+    latest: Option<(u64, SnapshotSummary)>,
     /// The index of the latest copy that did not encode.
     failed: Option<u64>,
     /// Whether the last comparison with a leader's snapshot has shown a difference.
@@ -72,7 +72,7 @@ struct State {
 impl Snapshots {
     pub(crate) fn new(every: Option<u64>) -> Self {
         let schedule = Schedule::new(every);
-        let state = State {
+        let state = SnapshotsState {
             schedule,
             copied: 0,
             latest: None,
@@ -104,7 +104,7 @@ impl Snapshots {
     }
 
     /// Records that the log holds a snapshot up to `index`, unless it has a later one.
-    pub(crate) fn saved(&self, index: u64, summary: Summary) {
+    pub(crate) fn saved(&self, index: u64, summary: SnapshotSummary) {
         let mut state = lock(&self.state);
         if state.latest.is_none_or(|(latest, _)| latest < index) {
             state.latest = Some((index, summary));
@@ -177,13 +177,7 @@ impl Snapshots {
     /// Waits until the entry at `index` must be purged, although a follower lacks it. That is so
     /// once followers have delayed a purge until the next snapshot.
     pub(crate) async fn overdue(&self, index: u64) {
-        loop {
-            let changed = self.has_overdue.notified();
-            if Some(index) <= lock(&self.state).overdue {
-                return;
-            }
-            changed.await;
-        }
+        wait_until(&self.has_overdue, || Some(index) <= lock(&self.state).overdue).await;
     }
 
     /// Asks openraft to save each copy of the state, and then purges old entries. Returns only
