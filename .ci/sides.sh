@@ -23,9 +23,10 @@ extract() {
     sed -i 's/opt-level = 2$/opt-level = 0/' "$2/Cargo.toml"
 }
 
-# Adds the package in tests/upgrade to the workspace in a folder.
+# Adds the package in tests/upgrade to the workspace in a folder. Its programs read the golden files
+# from the repository.
 add_programs() {
-    cp -rp tests/upgrade "$1/"
+    tar -cf - -C tests --exclude=upgrade/golden upgrade | tar -xf - -C "$1"
     sed -i 's|^members = \[|&"upgrade", |' "$1/Cargo.toml"
 }
 

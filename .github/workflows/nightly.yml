@@ -87,9 +87,9 @@ jobs:
         run: cargo test --locked --profile whole -p chinwag-openraft --lib leadership -- --include-ignored
       - name: The model of the queues, on more workloads
         run: |
-          model="cargo test --locked --release -p chinwag-tests --test queues -- --include-ignored"
+          model="cargo test --locked --release -p chinwag-tests --test disk -- --include-ignored"
           QUEUE_SEEDS=0..100000 $model no_write
-          QUEUE_SEEDS=0..3000 $model --skip no_write
+          QUEUE_SEEDS=0..3000 $model queues:: --skip no_write
       - name: The promises of calls and messages, on fresh seeds
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}999
@@ -106,7 +106,7 @@ jobs:
         env:
           SIM_SEEDS: ${{ github.run_number }}000..${{ github.run_number }}199
         run: >
-          cargo test --locked --profile whole -p chinwag-tests --test life overlapping_leaves
+          cargo test --locked --profile whole -p chinwag-tests --test membership overlapping_leaves
           -- --include-ignored
       - name: The job queue, on fresh seeds and through ten rollouts of real processes
         env:

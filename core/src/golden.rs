@@ -1,4 +1,5 @@
-//! Tests that compare this build with bytes recorded from earlier releases (`tests/golden/README.md`).
+//! Tests that compare this build with bytes recorded from earlier releases
+//! (`tests/upgrade/golden/README.md`).
 
 extern crate std;
 
@@ -28,8 +29,8 @@ fn after(seconds: u64) -> Now {
     Now { mono: START.mono + passed, wall: START.wall + passed }
 }
 
-/// A file of expected values recorded from earlier releases, in `tests/golden/`. Its lines are `name =
-/// value`.
+/// A file of expected values recorded from earlier releases, in `tests/upgrade/golden/`. Its lines
+/// are `name = value`.
 pub(crate) struct Golden {
     file: &'static str,
     text: String,
@@ -37,14 +38,14 @@ pub(crate) struct Golden {
 
 impl Golden {
     pub(crate) fn open(file: &'static str) -> Self {
-        let path = format!("{}/../tests/golden/{file}", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/../tests/upgrade/golden/{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
         Self { file, text }
     }
 
     fn value(&self, name: &str) -> &str {
         let value = self.text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" ="));
-        value.unwrap_or_else(|| panic!("tests/golden/{} has no `{name}`", self.file)).trim()
+        value.unwrap_or_else(|| panic!("tests/upgrade/golden/{} has no `{name}`", self.file)).trim()
     }
 
     /// Returns the value `name` as bytes. It is written as hexadecimal words, where `61*3` means
@@ -66,12 +67,17 @@ impl Golden {
     /// Asserts that `value`, as text, equals the recorded value `name`.
     #[track_caller]
     pub(crate) fn assert(&self, name: &str, value: impl Display) {
-        assert_eq!(value.to_string(), self.value(name), "`{name}` of tests/golden/{}", self.file);
+        assert_eq!(
+            value.to_string(),
+            self.value(name),
+            "`{name}` of tests/upgrade/golden/{}",
+            self.file
+        );
     }
 
     /// Asserts that `bytes` equal the recorded bytes `name`.
     #[track_caller]
     fn assert_bytes(&self, name: &str, bytes: &[u8]) {
-        assert_eq!(bytes, self.bytes(name), "`{name}` of tests/golden/{}", self.file);
+        assert_eq!(bytes, self.bytes(name), "`{name}` of tests/upgrade/golden/{}", self.file);
     }
 }

@@ -6,7 +6,7 @@
 //! have ended, and a task has neither seen their changes nor been woken.
 
 #[expect(dead_code, reason = "`first_of` involves no threads")]
-#[path = "../../driver/src/base/sync.rs"]
+#[path = "../src/base/sync.rs"]
 mod sync;
 
 mod primitives {

@@ -9,6 +9,7 @@ mod balanced;
 mod choosing;
 mod delivery;
 mod distance;
+mod error_texts;
 mod failures;
 mod flushes;
 mod head_of_line;

@@ -13,10 +13,9 @@ use chinwag::runtime::{BoxFuture, Listener, Stream, Timer, UdpSocket};
 use chinwag::{Config, Event, Node, Runtime};
 use chinwag_sim::check::{World, check, millis, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
+use chinwag_tests::echo::Echo;
 use chinwag_tests::keys::secret;
 use chinwag_tests::seeds;
-
-use crate::echo::Echo;
 
 async fn cluster(world: &World, count: usize) -> Vec<Node> {
     world.cluster(count, |_: &Node| Ok::<_, std::fmt::Error>(())).await

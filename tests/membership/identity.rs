@@ -4,8 +4,7 @@
 use chinwag::{Event, Node};
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{check, millis, secs};
-
-use crate::echo::{Echo, Run};
+use chinwag_tests::echo::{Echo, Run};
 
 /// The second node runs the same program as the first, and has a later epoch.
 #[test]

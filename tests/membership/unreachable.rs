@@ -8,8 +8,7 @@ use chinwag::server::{CallInfo, Interceptor, Role};
 use chinwag::{Balanced, Builder, Code, Config, Guest, Node, Status};
 use chinwag_sim::check::{World, check, millis, secs};
 use chinwag_sim::fault::{Fault, Quality};
-
-use crate::echo::{Echo, Hang, Who};
+use chinwag_tests::echo::{Echo, Hang, Who};
 
 /// Calls every 10 ms for `seconds`, and returns the number of answers of each member.
 async fn answers(world: &World, client: &Balanced<Echo>, seconds: u64) -> BTreeMap<u64, u32> {

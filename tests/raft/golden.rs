@@ -1,6 +1,7 @@
 //! Compares openraft's messages with the bytes that release 344bef83 sent
-//! (`tests/golden/README.md`). They are the wire format of a group, so another version of openraft
-//! must not change them. The unit tests of `chinwag-openraft` cover the messages of its own.
+//! (`tests/upgrade/golden/README.md`). They are the wire format of a group, so another version of
+//! openraft must not change them. The unit tests of `chinwag-openraft` cover the messages of its
+//! own.
 
 mod relay;
 mod replicated;
@@ -28,7 +29,7 @@ fn assert_golden<T>(name: &str, message: &T)
 where
     CborCodec: Codec<T>,
 {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/344bef83/raft");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/golden/344bef83/raft");
     let recorded = std::fs::read(folder.join(format!("{name}.cbor"))).expect("a golden file");
     assert_eq!(CborCodec::encode(message).expect("encoded"), recorded, "{name}");
     let read: T = CborCodec::decode(recorded.clone().into()).expect("decoded");

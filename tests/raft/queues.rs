@@ -1,5 +1,5 @@
-//! Work that would succeed without the queues of a group also succeeds with them. `tests/queues`
-//! has the seeded program.
+//! Work that would succeed without the queues of a group also succeeds with them.
+//! `tests/disk/queues` has the seeded program.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! The services of the extensions keep the messages of the last release
-//! (`tests/golden/README.md`).
+//! (`tests/upgrade/golden/README.md`).
 //!
 //! Each crate checks its service against a layouts file, which a developer can write anew. That
 //! file may gain methods, but must keep all lines of the release's copy.
@@ -22,7 +22,8 @@ const FILES: [(&str, &str); 8] = [
 fn services_keep_the_layouts_of_the_release() {
     let mut complaints = Vec::new();
     for (name, file) in FILES {
-        let released = read(&root().join(format!("tests/golden/2667ce1b/layouts/{name}.layouts")));
+        let released =
+            read(&root().join(format!("tests/upgrade/golden/2667ce1b/layouts/{name}.layouts")));
         assert!(released.contains(": fingerprint "), "the copy of {name} lists no method");
 
         let present = read(&root().join(file));

@@ -5,11 +5,11 @@ use chinwag::protocol::rng::mix;
 use chinwag::{Event, Node, Timestamp};
 use chinwag_sim::check::Captured;
 use chinwag_sim::{World, check, millis, secs};
+use chinwag_tests::echo::Echo;
 use chinwag_tests::keys::secret;
 
-use crate::echo::Echo;
-use crate::security::encrypted::{all_call_all, assert_no_trouble, cluster, total};
-use crate::security::rollout::{certificates, config};
+use crate::encrypted::{all_call_all, assert_no_trouble, cluster, total};
+use crate::rollout::{certificates, config};
 
 fn index(world: &World, len: usize) -> usize {
     world.choose(u32::try_from(len).expect("few")) as usize

@@ -9,9 +9,8 @@ use std::time::Duration;
 use chinwag::{Config, Event, Node, Watch};
 use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, secs, step_back};
+use chinwag_tests::echo::{Add, Echo};
 use chinwag_tests::keys::secret;
-
-use crate::echo::{Add, Echo};
 
 pub(crate) async fn cluster(world: &World, count: usize) -> Vec<Node> {
     let boot = |node: &Node| node.add_service(Echo);

@@ -1,4 +1,4 @@
-//! Clusters with secrets and certificates: attacks, rotation and renewal.
+//! Clusters with secrets and certificates: attacks, rotation, renewal and guests.
 
 mod attacks;
 mod encrypted;

@@ -3,9 +3,8 @@
 use chinwag::{Node, NodeId};
 use chinwag_sim::check;
 use chinwag_tests::authority::Authority;
+use chinwag_tests::echo::Echo;
 use chinwag_tests::keys::secret;
-
-use crate::echo::Echo;
 
 #[test]
 fn a_named_node_needs_the_id_of_its_name_and_its_error_shows_that_id() {

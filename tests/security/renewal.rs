@@ -5,10 +5,10 @@ use chinwag::client::StreamCall;
 use chinwag::{Node, Outgoing, Raw, Status, View, message, service};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
+use chinwag_tests::echo::Echo;
 use chinwag_tests::keys::{rotate, secret};
 
-use crate::echo::Echo;
-use crate::security::encrypted::all_call_all;
+use crate::encrypted::all_call_all;
 
 #[message(name = "subscribe", outgoing = Raw)]
 struct Subscribe;
@@ -57,7 +57,7 @@ async fn assert_ends(stream: &mut StreamCall<Subscribe>, why: &str) {
 fn s5_13_5_a_subscription_goes_on_until_its_key_is_removed() {
     for remover in 0..2 {
         check(0..1, |world| async move {
-            let nodes = crate::security::encrypted::cluster(&world, 2).await;
+            let nodes = crate::encrypted::cluster(&world, 2).await;
             let mut stream = subscribe(&world, &nodes).await;
             let keys: Vec<_> = nodes.iter().filter_map(Node::security).collect();
             let old = keys[0].key_in_use();
@@ -76,7 +76,7 @@ fn s5_13_5_a_subscription_goes_on_until_its_key_is_removed() {
 fn s5_13_5_a_subscription_that_is_reopened_at_the_notice_outlasts_its_key() {
     for first in 0..2 {
         check(0..1, |world| async move {
-            let nodes = crate::security::encrypted::cluster(&world, 2).await;
+            let nodes = crate::encrypted::cluster(&world, 2).await;
             let mut stream = subscribe(&world, &nodes).await;
             let notice = nodes[0].runtime().spawn(stream.replaced());
             let keys: Vec<_> = nodes.iter().filter_map(Node::security).collect();

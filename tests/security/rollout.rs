@@ -10,10 +10,9 @@ use chinwag::security::{Certificates, SecurityMode};
 use chinwag::{Builder, Config, Event, Node, Watch};
 use chinwag_sim::{World, check, secs};
 use chinwag_tests::authority::Authority;
+use chinwag_tests::echo::{Add, Echo};
 use chinwag_tests::keys::secret;
 use chinwag_tests::seeds;
-
-use crate::echo::{Add, Echo};
 
 pub(super) const NODES: u32 = 5;
 

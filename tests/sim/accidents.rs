@@ -1,5 +1,5 @@
 //! Tests that could pass without testing anything. Each must fail or warn, and the correct tests
-//! that resemble it must not. `tests/system` has those that need `simulate_system!`.
+//! that resemble it must not. `tests/sim/system` has those that need `simulate_system!`.
 
 mod crashes;
 #[cfg(unix)]

@@ -200,7 +200,7 @@ fn the_environment_has_the_last_word() {
     let run = |variables: &[(&str, &str)]| {
         let mut command = std::process::Command::new(std::env::current_exe().expect("this test"));
         command
-            .args(["--exact", "simulator::check::a_planted_failure", "--nocapture"])
+            .args(["--exact", "check::a_planted_failure", "--nocapture"])
             .env("SIM_TESTS_PLANTED", "1");
         command.env_remove("SIM_SEEDS").env_remove("SIM_JOBS").env_remove("SIM_REPLAY");
         command.envs(variables.iter().copied());
@@ -214,10 +214,7 @@ fn the_environment_has_the_last_word() {
     let logged = std::fs::read_to_string(file).expect("the hashes");
     let (runs, hashes): (Vec<_>, std::collections::BTreeSet<_>) =
         logged.lines().filter_map(|line| line.rsplit_once(' ')).unzip();
-    assert_eq!(
-        runs,
-        [0, 1, 2].map(|seed| format!("stories simulator::check::a_planted_failure {seed}"))
-    );
+    assert_eq!(runs, [0, 1, 2].map(|seed| format!("sim check::a_planted_failure {seed}")));
     assert_eq!(hashes.len(), 3, "each seed has its own hash: {logged}");
     let (holds, text) = run(&[("SIM_SEEDS", "2..9"), ("SIM_JOBS", "2")]);
     assert!(!holds && text.contains("seed 3 fails: test: planted"), "{text}");
@@ -231,7 +228,7 @@ fn the_environment_has_the_last_word() {
     let (holds, healed) = run(&[("SIM_REPLAY", "3.none.v4")]);
     assert!(holds && healed.contains("3.none.v4 did not fail"), "without the fault: {healed}");
     assert!(
-        text.contains("-- --exact simulator::check::a_planted_failure --nocapture\n"),
+        text.contains("-- --exact check::a_planted_failure --nocapture\n"),
         "it is shown: {text}"
     );
     for (name, wrong) in [

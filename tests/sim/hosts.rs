@@ -4,7 +4,7 @@ mod disks;
 mod processes;
 mod replacements;
 mod reports;
-#[path = "../../../sim/examples/wal/service.rs"]
+#[path = "../../sim/examples/wal/service.rs"]
 mod wal;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

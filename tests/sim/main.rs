@@ -1,4 +1,5 @@
-//! The simulator itself: its reports, faults, searches and oracles.
+//! The simulator itself: its reports, faults, searches and oracles. The folder `system` is a
+//! test binary of its own.
 
 mod accidents;
 #[cfg(tokio_unstable)]

@@ -13,7 +13,7 @@ use chinwag_sim::fault::Quality;
 use chinwag_sim::{World, check, millis, secs};
 use futures_lite::future::zip;
 
-use crate::echo::{Echo, Who};
+use chinwag_tests::echo::{Echo, Who};
 use chinwag_tests::reports::{assert_says, nothing, replay, report, token_of};
 
 #[message(name = "download", reply = Raw)]

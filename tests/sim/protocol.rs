@@ -152,10 +152,10 @@ fn kept_agreement_counts_after_what_was_held_back() {
     assert_eq!(run(&scenario).failure, None);
 }
 
-/// Every tape in `tests/tapes` passes. Each is named after the situation that it records.
+/// Every tape in `tests/sim/tapes` passes. Each is named after the situation that it records.
 #[test]
 fn kept_tapes_hold() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tapes");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/tapes");
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .expect("the folder is there")
         .map(|file| file.expect("readable").path())

@@ -202,7 +202,7 @@ fn process(story: &str, variables: &[(&str, &str)]) -> (String, bool) {
     let mut command = Command::new(current_exe().expect("a test binary"));
     command.args([
         "--exact",
-        "simulator::register::the_environment_has_the_last_word",
+        "register::the_environment_has_the_last_word",
         "--include-ignored",
         "--nocapture",
         "--test-threads=2",

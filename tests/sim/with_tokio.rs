@@ -1,7 +1,7 @@
 //! Ordinary tokio code in the simulator. `tests/ecosystem` has the libraries that build on tokio.
 
 #[expect(dead_code, reason = "the example's `main` reads its arguments")]
-#[path = "../../../examples/actor.rs"]
+#[path = "../../examples/actor.rs"]
 mod actor;
 mod failures;
 mod golden;

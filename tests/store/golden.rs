@@ -1,5 +1,5 @@
-//! Tests with store files from the releases (`tests/golden/README.md`). Each file opens without
-//! loss, and the last release can read the roster that this build writes to it.
+//! Tests with store files from the releases (`tests/upgrade/golden/README.md`). Each file opens
+//! without loss, and the last release can read the roster that this build writes to it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -36,7 +36,7 @@ struct Roster {
 }
 
 fn golden(release: &str, file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(release).join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/golden").join(release).join(file)
 }
 
 /// Opens a copy of the release's file.

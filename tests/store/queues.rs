@@ -1,5 +1,5 @@
 //! Work that would succeed without the queue of a replica also succeeds with it (PROTOCOL.md
-//! §6.1.7). `tests/queues` has the seeded program.
+//! §6.1.7). `tests/disk/queues` has the seeded program.
 
 use std::sync::Arc;
 use std::time::Duration;

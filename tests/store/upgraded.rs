@@ -69,7 +69,7 @@ impl Saved {
     }
 
     fn of_release(release: &str, id: u32) -> Self {
-        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(release);
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/golden").join(release);
         let folder = tempfile::tempdir().expect("a folder");
         let copy = folder.path().join("store.redb");
         std::fs::copy(golden.join(format!("forgotten/{id}.redb")), &copy).expect("copied");

@@ -4,22 +4,23 @@ use chinwag::{Context, View, message, service};
 
 /// A request for its number plus one.
 #[message(name = "add", reply = u64)]
-pub(crate) struct Add(pub(crate) u64);
+pub struct Add(pub u64);
 
 /// A request for the id of the called node.
 #[message(name = "who", reply = u64)]
-pub(crate) struct Who;
+pub struct Who;
 
 /// A request for the epoch of the called node.
 #[message(name = "run", reply = u64)]
-pub(crate) struct Run;
+pub struct Run;
 
 /// A request that is never answered.
 #[message(name = "hang", idempotent)]
-pub(crate) struct Hang;
+pub struct Hang;
 
+/// The service that answers these requests.
 #[derive(Clone)]
-pub(crate) struct Echo;
+pub struct Echo;
 
 #[service(name = "echo")]
 impl Echo {

@@ -5,6 +5,7 @@ pub mod cases;
 pub mod chaos;
 pub mod child;
 pub mod clocks;
+pub mod echo;
 pub mod failing;
 pub mod hooked;
 pub mod keys;

@@ -1,7 +1,7 @@
 //! compio passes the suite of all runtimes, on each of its drivers; and what only a runtime with a
 //! thread per core has.
 
-#[path = "../../../tests/runtimes/all_parts.rs"]
+#[path = "../../../tests/support/all_parts.rs"]
 mod all_parts;
 
 use std::cell::Cell;

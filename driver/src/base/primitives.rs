@@ -1,4 +1,4 @@
-//! The mutex and the atomics of the module `sync`. The model check in `tests/wakers` compiles that
+//! The mutex and the atomics of the module `sync`. The model check in `driver/wakers` compiles that
 //! module with loom's types in their place.
 
 pub(super) use std::sync::atomic::AtomicBool;

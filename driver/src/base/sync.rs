@@ -1,5 +1,5 @@
 //! The driver's synchronisation primitives: short locks, a [`TaskWaker`] that wakes one task, and
-//! lists of waiting futures. `tests/wakers` checks them for lost wake-ups.
+//! lists of waiting futures. `driver/wakers` checks them for lost wake-ups.
 //!
 //! # Order of locks
 //!

@@ -1,4 +1,4 @@
-//! The fuzz targets on stable: kept inputs, and inputs that tests draw.
+//! The fuzz targets on stable: kept inputs, their variations, and inputs that tests draw.
 
 mod channel;
 mod endpoint;
@@ -8,6 +8,7 @@ mod own_service;
 mod replay;
 mod stack;
 mod tls_stream;
+mod variations;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -7,10 +7,11 @@
 use std::fs;
 use std::panic::{catch_unwind, resume_unwind};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 use chinwag_core::rng::Rng;
 use chinwag_fuzz::{TARGETS, kept};
+
+use crate::turn;
 
 /// The longest input in bytes, as in `fuzz/run`.
 const INPUT_LEN_MAX: usize = 4_096;
@@ -57,9 +58,7 @@ tests! {
 /// Runs `target` on `count` variations. If one fails, it is saved in `artifacts` for `replay`.
 #[expect(clippy::print_stdout, reason = "the output of a failing test names its input")]
 fn run_variations(target: &str, count: u64) {
-    // Some targets measure the heap of the whole process, so only one runs at a time.
-    static RUNNING: Mutex<()> = Mutex::new(());
-    let _running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = turn();
 
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let &(_, run) = TARGETS.iter().find(|(name, _)| *name == target).expect("a known target");

@@ -114,7 +114,7 @@ fn the_node_level_is_explored_and_replayed_alike() {
 #[test]
 fn a_tape_and_a_token_are_replayed() {
     let tape = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../tests/tapes/seeds_away_starve_exchanges.json");
+        .join("../../tests/sim/tapes/seeds_away_starve_exchanges.json");
     for what in
         [tape.to_str().expect("a plain path"), "v1.lan.5.42.20000.all", "v1.lan.3.7.20000.none"]
     {
@@ -175,8 +175,10 @@ fn reports_count_the_emitted_events() {
 
 #[test]
 fn a_replay_says_that_another_release_wrote_the_tape() {
-    let tape =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/f4f2c7d/tapes/minimised.json");
+    let tape = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/upgrade/golden/f4f2c7d/tapes/minimised.json"
+    );
     let said = String::from_utf8(sim(&["replay", tape, "--json"]).stderr).expect("text");
     assert!(said.contains("written by an earlier release"), "{said}");
 }

@@ -8,8 +8,8 @@ use futures_lite::future::block_on;
 use openraft::Vote;
 use openraft::storage::RaftLogStorage;
 
-use crate::golden::{self, BACKUP, LOG, has_journal};
-use crate::real::{file_count, folder_with};
+use super::golden::{self, BACKUP, LOG, has_journal};
+use super::real::{file_count, folder_with};
 
 /// The state machine of the golden files, which lists its commands.
 #[derive(Default)]

@@ -1,5 +1,5 @@
-//! The releases' files without a journal (`tests/golden/README.md`), and their contents as redb
-//! alone reads them.
+//! The releases' files without a journal (`tests/upgrade/golden/README.md`), and their contents as
+//! redb alone reads them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +19,7 @@ pub(crate) const BACKUP: &str = "c5a69bc1/raft/backup.redb";
 pub(crate) type Tables = BTreeMap<String, Vec<[Vec<u8>; 2]>>;
 
 pub(crate) fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/golden").join(name)
 }
 
 pub(crate) fn read(name: &str) -> Vec<u8> {

@@ -12,7 +12,7 @@ use chinwag_tests::child::KillOnDrop;
 use futures_lite::future::block_on;
 use tempfile::TempDir;
 
-use crate::golden::{self, LOG, STORE, has_journal, is_log, tables};
+use super::golden::{self, LOG, STORE, has_journal, is_log, tables};
 
 /// The environment variables that tell a child process its file, and the mark to save in it.
 const CHILD_FILE: &str = "FILES_CHILD_FILE";

@@ -16,8 +16,8 @@ use chinwag_tests::reports::{assert_says, nothing};
 use chinwag_tests::seeds;
 use redb::WriteTransaction;
 
-use crate::golden::{self, LOG, STORE, has_journal, is_log, tables};
-use crate::hooked::{HookedDisk, Step};
+use super::golden::{self, LOG, STORE, has_journal, is_log, tables};
+use super::hooked::{HookedDisk, Step};
 
 const FILE: &str = "data/file";
 /// Three golden files have hundreds of pages. Of their middle pages, every hundredth gets a fault.

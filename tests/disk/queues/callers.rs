@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
-use crate::events::{Events, Step};
-use crate::raft::Raft;
-use crate::store::Store;
-use crate::workload::{Client, Part, Pattern, Workload};
+use super::events::{Events, Step};
+use super::raft::Raft;
+use super::store::Store;
+use super::workload::{Client, Part, Pattern, Workload};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Queues {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use chinwag::protocol::time::Instant;
 
-use crate::events::{Events, Step};
-use crate::workload::Cluster;
+use super::events::{Events, Step};
+use super::workload::Cluster;
 
 pub(crate) struct Disk {
     cluster: Cluster,

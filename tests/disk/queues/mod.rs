@@ -17,7 +17,7 @@
 //! lists them. This search prints each such workload, and fails if over one in 500 needs an excuse:
 //!
 //! ```sh
-//! QUEUE_SEEDS=0..100000 cargo test --release -p chinwag-tests --test queues no_write \
+//! QUEUE_SEEDS=0..100000 cargo test --release -p chinwag-tests --test disk no_write \
 //!     -- --include-ignored --nocapture
 //! ```
 //!
@@ -34,23 +34,17 @@ mod vacancies;
 mod workload;
 
 // The machines are private to their crates, so this program compiles their files.
-#[path = "../../extensions/raft/src/replicated/gate"]
+#[path = "../../../extensions/raft/src/replicated/gate"]
 #[expect(dead_code, reason = "the model has no probes")]
 mod gate {
     pub(crate) mod backlog;
     pub(crate) mod policy;
 }
 
-#[path = "../../extensions/store/src/replica/disk/queue"]
+#[path = "../../../extensions/store/src/replica/disk/queue"]
 #[expect(dead_code, reason = "the model has no background batches")]
 mod queue {
     mod costs;
     pub(crate) mod policy;
     pub(crate) mod window;
-}
-
-#[path = "../../extensions/store/src/model"]
-#[expect(dead_code, unreachable_pub, reason = "the queue needs only a few limits")]
-mod model {
-    pub(crate) mod limits;
 }

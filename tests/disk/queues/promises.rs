@@ -5,10 +5,10 @@ use std::time::Duration;
 use chinwag::protocol::rng::Rng;
 use chinwag::protocol::time::Instant;
 
-use crate::callers::{Queues, Write, run, run_while};
-use crate::search::{Breach, Excuse, search};
-use crate::store;
-use crate::workload::{Client, Cluster, Part, Pattern, Workload, pick, pick_millis};
+use super::callers::{Queues, Write, run, run_while};
+use super::search::{Breach, Excuse, search};
+use super::store;
+use super::workload::{Client, Cluster, Part, Pattern, Workload, pick, pick_millis};
 
 /// The most writes of an overload. It bounds the time of one seed.
 const WRITES_MAX: u32 = 20_000;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use chinwag::extension::Ticket;
 use chinwag::protocol::time::Instant;
 
-use crate::callers::{Model, Queues, Write};
-use crate::disk::Disk;
-use crate::events::{Events, Step};
-use crate::gate::backlog::Start;
-use crate::gate::policy::{Entered, Limit, Policy, Request};
-use crate::workload::{CALLS_MAX, Cluster, Part, SHARD_WRITES_MAX};
+use super::callers::{Model, Queues, Write};
+use super::disk::Disk;
+use super::events::{Events, Step};
+use super::gate::backlog::Start;
+use super::gate::policy::{Entered, Limit, Policy, Request};
+use super::workload::{CALLS_MAX, Cluster, Part, SHARD_WRITES_MAX};
 
 pub(crate) struct Raft {
     cluster: Cluster,

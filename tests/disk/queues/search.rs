@@ -5,7 +5,7 @@ use std::panic::catch_unwind;
 
 use chinwag::protocol::rng::Rng;
 
-use crate::workload::Workload;
+use super::workload::Workload;
 
 /// A search fails if more than one of this many seeds needs an excuse.
 const SEEDS_PER_EXCUSE: u64 = 500;

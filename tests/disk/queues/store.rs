@@ -8,13 +8,13 @@ use chinwag::extension::Ticket;
 use chinwag::protocol::rng::mix;
 use chinwag::protocol::time::Instant;
 
-use crate::callers::{Model, Queues, Write};
-use crate::disk::Disk;
-use crate::events::{Events, Step};
+use super::callers::{Model, Queues, Write};
+use super::disk::Disk;
+use super::events::{Events, Step};
+use super::queue::policy::{Policy, Start};
+use super::queue::window::{Completion, LEN_MAX};
+use super::workload::{Client, Cluster};
 use crate::model::limits::DOCUMENT_LEN_MIN;
-use crate::queue::policy::{Policy, Start};
-use crate::queue::window::{Completion, LEN_MAX};
-use crate::workload::{Client, Cluster};
 
 /// The store's default `timeout`.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use chinwag::protocol::rng::Rng;
 
+use super::queue::window::LEN_MAX;
 use crate::model::limits::DOCUMENT_LEN_MIN;
-use crate::queue::window::LEN_MAX;
 
 /// The fixed limits: the open writes of a shard's handle, and the open calls of a connection.
 pub(crate) const SHARD_WRITES_MAX: u32 = 128;

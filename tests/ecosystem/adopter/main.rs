@@ -8,7 +8,7 @@ use std::time::Duration;
 use chinwag_tokio::error::StartError;
 use chinwag_tokio::{Node, Secret, service};
 
-const GUIDE: &str = include_str!("../../docs/troubleshooting.md");
+const GUIDE: &str = include_str!("../../../docs/troubleshooting.md");
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
@@ -76,11 +76,11 @@ fn the_pinned_versions_are_the_oldest_that_the_libraries_allow() {
         version.trim_start_matches('=').trim_end_matches(".0")
     };
     for name in ["bytes", "prost", "serde", "tokio", "tracing"] {
-        let required = version(include_str!("../../Cargo.toml"), name);
+        let required = version(include_str!("../../../Cargo.toml"), name);
         assert_eq!(version(include_str!("Cargo.toml"), name), required, "{name}");
     }
     for name in ["arc-swap", "rustls"] {
-        let required = version(include_str!("../../driver/Cargo.toml"), name);
+        let required = version(include_str!("../../../driver/Cargo.toml"), name);
         assert_eq!(version(include_str!("Cargo.toml"), name), required, "{name}");
     }
 }

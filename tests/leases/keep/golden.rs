@@ -1,4 +1,4 @@
-//! The checkpoints that a release has saved in the store (`tests/golden/README.md`).
+//! The checkpoints that a release has saved in the store (`tests/upgrade/golden/README.md`).
 
 use std::path::Path;
 
@@ -18,7 +18,8 @@ fn the_checkpoints_of_the_release_load_and_are_continued() {
         let rig = rig.await;
         rig.stop(&[0]).await;
 
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/2667ce1b/checkpoints.redb");
+        let file =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/golden/2667ce1b/checkpoints.redb");
         world.disk(0).write("s", std::fs::read(file).expect("golden")).expect("written");
         // The tokens of leases come from the wall clock, and must exceed those in the file.
         world.now_goes_wrong().clock(0, step(secs(86_400)));

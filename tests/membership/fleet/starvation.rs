@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::shared_cpu::SharedCpu;
+use super::shared_cpu::SharedCpu;
 
 fn formed(seed: u64, count: u16) -> SharedCpu {
     let mut host = SharedCpu::start(seed, count);

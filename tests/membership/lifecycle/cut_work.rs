@@ -7,7 +7,7 @@ use chinwag::{Context, Node, service};
 use chinwag_sim::{World, check, secs};
 use futures_util::future::join;
 
-use crate::cluster::{bare, with_extensions};
+use super::cluster::{bare, with_extensions};
 
 struct Post;
 

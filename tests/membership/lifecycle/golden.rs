@@ -1,5 +1,5 @@
 //! The metadata entries by which the extensions of the releases find each other, and the answers
-//! that callers and probes rely on (`tests/golden/README.md`).
+//! that callers and probes rely on (`tests/upgrade/golden/README.md`).
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use chinwag_sim::{check, millis, secs};
 use chinwag_store::{Consistency, MemoryStorage, RedbStorage, StoreExtension, WriteError};
 use chinwag_tests::life::desk::PeerClient;
 
-use crate::cluster::{bare, in_last_handler};
+use super::cluster::{bare, in_last_handler};
 
 fn entries(node: &Node, when: &str) -> String {
     let view = node.members();
@@ -42,7 +42,7 @@ fn extensions_announce_themselves_as_in_c5a69bc1() {
         keyspace.put(1, "x", Consistency::Quorum).await.expect("it is alone");
         world.run_for(secs(5)).await;
         text += &entries(&node, "leading");
-        assert_eq!(text, include_str!("../golden/c5a69bc1/metadata.txt"));
+        assert_eq!(text, include_str!("../../upgrade/golden/c5a69bc1/metadata.txt"));
     });
 }
 
@@ -69,7 +69,10 @@ fn stalled_parts_announce_themselves_as_in_8102d770() {
         world.run_for(secs(1)).await;
         keyspace.put(1, "y", Consistency::None).await.expect_err("the disk hangs");
         world.run_for(secs(15)).await;
-        assert_eq!(entries(node, "stalled"), include_str!("../golden/8102d770/metadata.txt"));
+        assert_eq!(
+            entries(node, "stalled"),
+            include_str!("../../upgrade/golden/8102d770/metadata.txt")
+        );
     });
 }
 
@@ -109,7 +112,7 @@ fn a_node_answers_as_in_932c2604() {
 
         // A charset changes nothing for a probe, which reads the status.
         let text = text.replace("text/plain; charset=utf-8", "text/plain");
-        assert_eq!(text, include_str!("../golden/932c2604/answers.txt"));
+        assert_eq!(text, include_str!("../../upgrade/golden/932c2604/answers.txt"));
     });
 }
 
@@ -187,7 +190,7 @@ fn a_check_for_a_method_is_answered_as_in_999ba6f9() {
         let answer = client.request::<Check<true>>(&empty).send().await;
         text += &line("the method", answer.expect_err("no handler has the fingerprint"));
 
-        assert_eq!(text, include_str!("../golden/999ba6f9/checks.txt"));
+        assert_eq!(text, include_str!("../../upgrade/golden/999ba6f9/checks.txt"));
 
         let refusal = BrokenClient(client).write().await.expect_err("the condition is unmet");
         assert_eq!((refusal.code, refusal.may_have_run()), (Code::Unavailable, false));

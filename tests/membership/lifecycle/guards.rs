@@ -11,7 +11,7 @@ use chinwag_tests::life::lock;
 use chinwag_tests::log::Log;
 use futures_util::future::join;
 
-use crate::cluster::{bare, time_of_leave, with_extensions};
+use super::cluster::{bare, time_of_leave, with_extensions};
 
 /// The work that a leave has besides a flush.
 #[derive(Clone, Copy)]

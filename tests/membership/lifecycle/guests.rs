@@ -8,7 +8,7 @@ use chinwag_tests::keys::secret;
 use chinwag_tests::life::desk::PeerClient;
 use futures_util::future::join;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 async fn guest(world: &World, host: u32, seeds: Vec<String>) -> Guest {
     let builder = Guest::builder(seeds).cluster(Config::lan().cluster).secret(secret(0));

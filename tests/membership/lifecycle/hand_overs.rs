@@ -15,7 +15,7 @@ use chinwag_tests::life::Error;
 use chinwag_tests::life::parts::Parts;
 use futures_util::future::{join, try_join, try_join_all};
 
-use crate::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
+use super::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
 
 #[test]
 #[ignore = "slow"]

@@ -12,7 +12,7 @@ use chinwag_tests::life::{Error, lock};
 use chinwag_tests::log::Log;
 use futures_util::future::join;
 
-use crate::cluster::{bare, with_extensions};
+use super::cluster::{bare, with_extensions};
 
 #[derive(Clone, Copy, Debug)]
 enum Wait {

@@ -8,7 +8,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::life::desk::PeerClient;
 use futures_util::future::join;
 
-use crate::cluster::{bare, time_of_leave};
+use super::cluster::{bare, time_of_leave};
 
 /// Runs jobs that outlive their handlers, and counts those that have finished.
 #[derive(Clone, Default)]

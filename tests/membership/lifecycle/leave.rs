@@ -13,7 +13,7 @@ use chinwag_tests::life::parts::Parts;
 use chinwag_tests::life::scan_port;
 use futures_util::future::join;
 
-use crate::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
+use super::cluster::{bare, in_last_handler, time_of_leave, with_extensions};
 
 /// With three replicas, the leaving replica stays a voter. With four, it has given up its vote.
 #[test]

@@ -8,7 +8,7 @@ use chinwag::{Code, Node, Status, service};
 use chinwag_sim::{check, secs};
 use chinwag_store::WriteError;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 /// A service whose methods all fail. It counts their runs.
 struct Broken(Arc<AtomicU32>);

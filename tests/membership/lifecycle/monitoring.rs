@@ -8,7 +8,7 @@ use chinwag_sim::{check, secs};
 use chinwag_tests::log::Log;
 use futures_util::future::join_all;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 /// A text that would add a line to the log, and overwrite it on a terminal.
 const FORGED: &str = "x\nFORGED ERROR\r";

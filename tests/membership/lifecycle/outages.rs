@@ -11,7 +11,7 @@ use chinwag_sim::{check, millis};
 use chinwag_tests::life::parts::Parts;
 use futures_util::future::join;
 
-use crate::cluster::with_extensions;
+use super::cluster::with_extensions;
 
 struct Orders(Parts);
 

@@ -11,7 +11,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::life::desk::PeerClient;
 use futures_util::future::{join, join_all};
 
-use crate::cluster::{bare, time_of_leave};
+use super::cluster::{bare, time_of_leave};
 
 struct Source;
 

@@ -15,7 +15,7 @@ use chinwag_tests::life::parts::Parts;
 use futures_util::StreamExt as _;
 use futures_util::future::join;
 
-use crate::cluster::{bare, with_extensions};
+use super::cluster::{bare, with_extensions};
 
 fn unmet(node: &Node) -> Vec<(String, ConditionState)> {
     node.readiness().unmet.into_iter().map(|it| (it.name, it.state)).collect()

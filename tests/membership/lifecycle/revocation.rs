@@ -6,7 +6,7 @@ use chinwag_sim::{World, check, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
 use chinwag_tests::keys::secret;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 /// Starts four nodes on one host. The simulator does not judge them, so it accepts that the fourth
 /// takes the others for dead.

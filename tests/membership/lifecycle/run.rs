@@ -11,7 +11,7 @@ use chinwag_store::StoreExtension;
 use chinwag_tests::life::Error;
 use futures_util::future::join;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 fn statuses(node: &Node) -> [u16; 3] {
     ["/live", "/health", "/ready"].map(|path| node.http_response(path).expect("a route").status)

@@ -6,7 +6,7 @@ use chinwag_sim::{check, millis, secs};
 use chinwag_tests::log::Log;
 use futures_util::future::join;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 struct Shop;
 

@@ -7,7 +7,7 @@ use chinwag_sim::{check, millis, secs};
 use chinwag_tests::life::parts::Parts;
 use chinwag_tests::log::Log;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 struct Catalogue;
 

@@ -12,7 +12,7 @@ use chinwag_tests::life::Error;
 use chinwag_tests::log::Log;
 use futures_util::future::join;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 async fn fail_after(seconds: u64) -> Result<(), Error> {
     NodeRuntime::current().sleep(secs(seconds)).await;

@@ -4,7 +4,7 @@ use chinwag_sim::check::step;
 use chinwag_sim::{check, secs};
 use chinwag_tests::log::Log;
 
-use crate::cluster::bare;
+use super::cluster::bare;
 
 #[test]
 #[ignore = "slow"]

@@ -171,5 +171,8 @@ fn assert_golden<S: Kind>(name: &str, lines: &str) {
 }
 
 fn golden<S: Kind>(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/7cbe2b11/raft").join(S::FOLDER).join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("upgrade/golden/7cbe2b11/raft")
+        .join(S::FOLDER)
+        .join(file)
 }

@@ -11,10 +11,10 @@ use chinwag::{Builder, Config, Event, Guest, Node, Watch};
 use chinwag_sim::fault::Fault;
 use chinwag_sim::{World, check, millis, secs, step, step_back};
 use chinwag_tests::authority::{Authority, reload};
+use chinwag_tests::echo::{Add, Echo};
 use chinwag_tests::keys::secret;
 
-use crate::echo::{Add, Echo};
-use crate::security::encrypted::{all_call_all, cluster, total};
+use crate::encrypted::{all_call_all, cluster, total};
 
 const NODES: u32 = 4;
 const OLD: u8 = 0;

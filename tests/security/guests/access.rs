@@ -14,7 +14,7 @@ use chinwag_tests::authority::reload;
 use chinwag_tests::keys::secret;
 use chinwag_tests::log::Log;
 
-use crate::cluster::{Cluster, GUEST, Shop, ShopClient, Sum, assert_denied};
+use super::cluster::{Cluster, GUEST, Shop, ShopClient, Sum, assert_denied};
 
 /// The methods of the library that are open to guests, by service.
 const OPEN: [(&str, &str); 2] =

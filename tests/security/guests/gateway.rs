@@ -13,7 +13,7 @@ use chinwag_tests::authority::{Authority, FOR_EVER};
 use chinwag_tests::keys::secret;
 use chinwag_tokio::{Builder, Guest, Node, Tokio};
 
-use crate::cluster::{CLUSTER, GUEST, Shop, ShopClient, TRUSTED, assert_denied};
+use super::cluster::{CLUSTER, GUEST, Shop, ShopClient, TRUSTED, assert_denied};
 
 pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
 

@@ -1,5 +1,5 @@
-//! The holder of a guest's certificate: what it cannot do, and what it can (`docs/protocol.md`
-//! §5.19).
+//! Guests of a secure cluster: what the holder of a guest's certificate can and cannot do
+//! (`docs/protocol.md` §5.19), and a guest's calls while the cluster's security changes.
 
 mod access;
 mod cluster;
@@ -8,4 +8,5 @@ mod gateway;
 #[cfg(unix)]
 mod recipe;
 mod refusals;
+mod rollout;
 mod starvation;

@@ -8,10 +8,10 @@ use chinwag::Code;
 use chinwag::security::Certificates;
 use chinwag_tokio::Guest;
 
-use crate::cluster::{Shop, ShopClient, assert_denied};
-use crate::gateway::{GENEROUS, builder};
+use super::cluster::{Shop, ShopClient, assert_denied};
+use super::gateway::{GENEROUS, builder};
 
-const GUIDE: &str = include_str!("../../docs/security.md");
+const GUIDE: &str = include_str!("../../../docs/security.md");
 
 /// Runs the first block of commands after `heading` in `folder`.
 fn run_commands(heading: &str, folder: &Path) {

@@ -6,7 +6,7 @@ use chinwag_openraft::{RedbLog, Replicated};
 use chinwag_sim::{check, millis, secs};
 use futures_util::future::try_join_all;
 
-use crate::cluster::{Cluster, GUEST, Shop, ShopClient, Sum, TRUSTED, assert_denied};
+use super::cluster::{Cluster, GUEST, Shop, ShopClient, Sum, TRUSTED, assert_denied};
 
 /// Refuses the guest with the id [`TRUSTED`], but lets it follow the members.
 struct Distrust;

@@ -7,12 +7,12 @@ use chinwag::security::{Security, SecurityMode};
 use chinwag::{Code, Guest, Status};
 use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::authority::{Authority, FOR_EVER, reload};
+use chinwag_tests::echo::{Add, Echo};
 use chinwag_tests::keys::secret;
 use chinwag_tests::log::Log;
 use futures_util::future::join;
 
-use super::rollout::{NODES, Plan, Start, begin, certificates, nodes, restart, shuffled};
-use crate::echo::{Add, Echo};
+use crate::rollout::{NODES, Plan, Start, begin, certificates, nodes, restart, shuffled};
 
 /// The host of the guest, after those of the nodes.
 const GUEST_HOST: u32 = NODES;

@@ -10,7 +10,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_tests::log::Log;
 use futures_util::future::try_join_all;
 
-use crate::cluster::{Cluster, GUEST, Notes, ShopClient, Sum, TRUSTED};
+use super::cluster::{Cluster, GUEST, Notes, ShopClient, Sum, TRUSTED};
 
 /// A limit that gives a node 1,024 handlers, and guests 4 MiB.
 const HELD_MAX: usize = 16 << 20;

@@ -8,7 +8,7 @@ use chinwag_tests::cases::{check_cases, in_turn};
 use chinwag_tests::output::assert_warns;
 use chinwag_tests::reports::{assert_says, report};
 
-use crate::simulator::supervised::Result;
+use crate::supervised::Result;
 
 /// Runs `main` on two hosts.
 async fn two<F: Future<Output = Result<()>> + Send + 'static>(

@@ -74,7 +74,7 @@ fn every_defect_is_caught_by_the_oracle_that_the_table_names() {
 #[test]
 #[ignore = "slow"]
 fn every_oracle_of_the_node_level_has_a_mutant() {
-    let of_books = include_str!("../../../../sim/lab/src/ledger/tests.rs");
+    let of_books = include_str!("../../../sim/lab/src/ledger/tests.rs");
     for oracle in ORACLES.split_whitespace() {
         let is_broken = SET_UP.has_case_for(oracle) || of_books.contains(&format!("\"{oracle}\""));
         assert!(is_broken, "no mutant for {oracle}");

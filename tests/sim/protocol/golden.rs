@@ -1,4 +1,4 @@
-//! The tapes, fault plans and replay tokens of the releases (`tests/golden/README.md`).
+//! The tapes, fault plans and replay tokens of the releases (`tests/upgrade/golden/README.md`).
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// Returns the name and the text of each tape.
 fn tapes() -> Vec<(String, String)> {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/golden");
     let folders = ["f4f2c7d/tapes", "f48584e1/tapes"].map(|folder| golden.join(folder));
     let files = folders.iter().flat_map(|folder| fs::read_dir(folder).expect("a folder"));
     let read = |path: &Path| {

@@ -1,4 +1,4 @@
-//! The replay tokens of stories with tokio (`tests/golden/README.md`).
+//! The replay tokens of stories with tokio (`tests/upgrade/golden/README.md`).
 
 use std::io::{self, Write as _};
 use std::iter::from_fn;
@@ -97,12 +97,12 @@ fn assert_replays<S: Future<Output = ()>>(recorded: &str, story: impl Fn(World) 
 
 #[test]
 fn tokens_that_end_in_v4_give_the_same_faults() {
-    let recorded = include_str!("../../../golden/89a30c8b/tokens.txt");
+    let recorded = include_str!("../../upgrade/golden/89a30c8b/tokens.txt");
     assert_replays(recorded, story_with_points);
 }
 
 #[test]
 fn tokens_that_end_in_v4_give_the_same_faults_to_processes_that_send() {
-    let recorded = include_str!("../../../golden/89a30c8b/tokens-with-sends.txt");
+    let recorded = include_str!("../../upgrade/golden/89a30c8b/tokens-with-sends.txt");
     assert_replays(recorded, story_with_sends);
 }

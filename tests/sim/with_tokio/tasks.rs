@@ -10,7 +10,7 @@ use tokio::task::{JoinSet, LocalSet, spawn_blocking, spawn_local, yield_now};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::on;
-use crate::echo::{Echo, Hang, Who};
+use chinwag_tests::echo::{Echo, Hang, Who};
 use chinwag_tests::reports::nothing;
 
 #[test]

@@ -15,8 +15,8 @@ use chinwag_tokio::Node;
 use crate::Outcome;
 
 /// Files without a journal. The log has the commands 0 to 19.
-const PLAIN_STORE: &str = "tests/golden/f4f2c7d/store.redb";
-const PLAIN_LOG: &str = "tests/golden/b9e977b3/raft/1.redb";
+const PLAIN_STORE: &str = "tests/upgrade/golden/f4f2c7d/store.redb";
+const PLAIN_LOG: &str = "tests/upgrade/golden/b9e977b3/raft/1.redb";
 /// The first value is too long for the journal, so redb saves it. The second stays in the journal.
 const MARKS: [(&str, usize); 2] = [("long", 2 << 20), ("short", 10)];
 

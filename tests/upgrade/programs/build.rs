@@ -2,7 +2,7 @@
 //! `RELEASE_FOLDER` names the folder with that release's files.
 
 mod breaks;
-#[path = "../../tidy/tutorial.rs"]
+#[path = "../../repository/tutorial.rs"]
 mod tutorial;
 
 use std::path::{Path, PathBuf};

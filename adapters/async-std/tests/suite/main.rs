@@ -1,6 +1,6 @@
 //! async-std passes the suite of all runtimes.
 
-#[path = "../../../../tests/runtimes/all_parts.rs"]
+#[path = "../../../../tests/support/all_parts.rs"]
 mod all_parts;
 mod hosts;
 mod mixed;

@@ -1,6 +1,6 @@
 //! smol passes the suite of all runtimes in clear, with encryption, and on a program's executor.
 
-#[path = "../../../../tests/runtimes/all_parts.rs"]
+#[path = "../../../../tests/support/all_parts.rs"]
 mod all_parts;
 mod hosts;
 

@@ -1,4 +1,4 @@
-//! This build against the files and values of the releases (`tests/golden/README.md`).
+//! This build against the files and values of the releases (`tests/upgrade/golden/README.md`).
 
 mod macros;
 
@@ -14,7 +14,7 @@ use tempfile::{NamedTempFile, TempDir, TempPath};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn golden(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/upgrade/golden").join(file)
 }
 
 /// Copies a file with secrets, because git does not keep the mode that makes it private.

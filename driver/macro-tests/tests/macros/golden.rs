@@ -1,5 +1,5 @@
 //! Compares the bytes and layout hashes of the three codecs with those of the releases
-//! (`tests/golden/README.md`).
+//! (`tests/upgrade/golden/README.md`).
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -63,7 +63,7 @@ impl Codecs {
 }
 
 fn golden(file: &str) -> Vec<u8> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/upgrade/golden");
     std::fs::read(folder.join(file)).expect("a golden file")
 }
 

@@ -121,7 +121,8 @@ fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     }
     drop(database);
 
-    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/journal/raft.redb");
+    let golden =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/upgrade/golden/journal/raft.redb");
     let golden = std::fs::read(golden).expect("golden");
     let journal_len = Head::SIMULATED.database_offset().try_into().expect("it is short");
     assert!(file.take().starts_with(&golden[..journal_len]));

@@ -15,13 +15,14 @@ impl RaftGroup for Types {
     const SERVICE: &'static str = "test";
 }
 
-/// Compares `message` with the bytes that a release has sent (`tests/golden/README.md`).
+/// Compares `message` with the bytes that a release has sent (`tests/upgrade/golden/README.md`).
 #[track_caller]
 fn assert_golden<T>(name: &str, message: &T)
 where
     CborCodec: Codec<T>,
 {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/344bef83/raft");
+    let folder =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/upgrade/golden/344bef83/raft");
     let recorded = std::fs::read(folder.join(name)).expect("a golden file");
     assert_eq!(CborCodec::encode(message).expect("encoded"), recorded, "{name}");
 

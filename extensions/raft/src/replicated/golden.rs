@@ -1,4 +1,4 @@
-//! `Replicated` against the messages and the files of releases (`tests/golden/README.md`).
+//! `Replicated` against the messages and the files of releases (`tests/upgrade/golden/README.md`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl StateMachine for History {
 
 fn golden(release: &str, file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../tests/golden")
+        .join("../../tests/upgrade/golden")
         .join(release)
         .join("raft")
         .join(file)

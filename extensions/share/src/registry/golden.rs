@@ -1,5 +1,6 @@
-//! The updates of a release (`tests/golden/README.md`) are read whole, and written alike. The first
-//! has two entries. The second is a batch that removes one, changes the other, and adds a third.
+//! The updates of a release (`tests/upgrade/golden/README.md`) are read whole, and written alike.
+//! The first has two entries. The second is a batch that removes one, changes the other, and adds a
+//! third.
 
 use chinwag::cluster::Epoch;
 use chinwag::{Bytes, NodeId, body};
@@ -13,7 +14,8 @@ use crate::mesh::protocol::{Effects, Run, Sink, Source, TaskWaker};
 const RUN: Run = Run { id: NodeId::new(2), epoch: Epoch::new(1) };
 
 fn read(file: &str) -> Bytes {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/8102d770/registry");
+    let folder =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/upgrade/golden/8102d770/registry");
     std::fs::read(format!("{folder}/{file}")).expect("a golden file").into()
 }
 

@@ -1,11 +1,11 @@
-//! The messages of a release (`tests/golden/README.md`) are read whole, and written alike.
+//! The messages of a release (`tests/upgrade/golden/README.md`) are read whole, and written alike.
 
 use chinwag::{Bytes, Timestamp, View, body};
 
 use super::wire::{AskReceipts, Named, ReceiptsReply, Seqno};
 
 fn read(file: &str) -> Bytes {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/cf7fada8/store");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/upgrade/golden/cf7fada8/store");
     std::fs::read(format!("{folder}/{file}")).expect("a golden file").into()
 }
 

@@ -1,7 +1,7 @@
 //! Mutants: nodes with a deliberate defect, which show that every oracle can fail. The simulator
 //! imitates a defect by altering a node's inputs and outputs.
 //!
-//! `tests/stories/simulator/mutants` runs each defect and names the oracle that catches it.
+//! `tests/sim/mutants` runs each defect and names the oracle that catches it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

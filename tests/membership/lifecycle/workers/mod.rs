@@ -14,16 +14,17 @@ use futures_util::future::{join, join_all};
 
 use self::audit::{Audit, AuditClient, start_audit};
 use self::events::log_events;
-use crate::cluster::bare;
+use crate::lifecycle::cluster::bare;
 
 type Saved = Arc<Mutex<Vec<String>>>;
 
 #[test]
 fn the_guide_shows_the_tested_code() {
-    let guide = include_str!("../../../docs/service.md").replace('\r', "");
+    let guide = include_str!("../../../../docs/service.md").replace('\r', "");
     let (_, code) = include_str!("events.rs").split_once("\n\n").expect("it has a heading");
     assert!(guide.contains(&code.replace("pub(crate) ", "")), "{code}");
-    assert!(guide.contains("(../tests/life/workers/audit.rs)"), "it links to the other worker");
+    let link = "(../tests/membership/lifecycle/workers/audit.rs)";
+    assert!(guide.contains(link), "it links to the other worker");
 }
 
 /// Starts the guide's worker on a disk that takes 300 ms for each batch.

@@ -10,7 +10,7 @@ use chinwag_sim::{World, check, secs};
 use chinwag_tests::reports::nothing;
 use tokio::time::timeout;
 
-use crate::simulator::with_tokio::on;
+use crate::with_tokio::on;
 
 /// The client is on host 0, and the server on host 1.
 struct Hosts(World, Vec<Node>);

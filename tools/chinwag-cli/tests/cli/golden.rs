@@ -1,4 +1,5 @@
-//! `chinwag status` against the answers and the JSON of releases (`tests/golden/README.md`).
+//! `chinwag status` against the answers and the JSON of releases
+//! (`tests/upgrade/golden/README.md`).
 
 use chinwag_admin::wire::{GetStatus, NodeStatus};
 use chinwag_tokio::server::{Handler, Methods};
@@ -8,7 +9,7 @@ use serde_json::Value;
 use crate::cluster::{Cluster, ended, texts};
 
 fn read(release: &str, file: &str) -> Bytes {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/upgrade/golden");
     std::fs::read(format!("{folder}/{release}/status/{file}")).expect("a golden file").into()
 }
 

@@ -495,7 +495,8 @@ fn the_golden_file_is_read_whole_and_its_journal_is_written_alike() {
     block_on(storage.save_mark("name", "value".into())).expect("saved");
     drop(storage);
 
-    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/journal/store.redb");
+    let golden =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/upgrade/golden/journal/store.redb");
     let golden = fs::read(golden).expect("golden");
     let mut journal = vec![0; Head::SIMULATED.database_offset().try_into().expect("it is short")];
     disk.read(0, &mut journal).expect("read");
