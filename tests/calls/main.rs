@@ -25,6 +25,7 @@ mod outcomes;
 mod porting;
 mod program;
 mod progress;
+mod queued_parts;
 mod quorum;
 mod reconnect;
 mod repeated_headers;
