@@ -1,10 +1,11 @@
 //! A disk for each simulated host: files that outlive its process, and that a power cut damages.
 //!
 //! ```
+//! # use front_door as chinwag;
 //! use std::io::Write as _;
 //!
 //! use chinwag::Node;
-//! use chinwag_sim::{check, secs};
+//! use chinwag::sim::{check, secs};
 //!
 //! check(0..3, |world| async move {
 //!     world.cluster(1, |_: &Node| Ok::<(), String>(())).await;

@@ -2,7 +2,9 @@
 //! for one sequential order that explains every answer.
 //!
 //! ```
-//! use chinwag_sim::history::{History, Register, RegisterOp::{Read, Write}};
+//! # use front_door as chinwag;
+//! use chinwag::sim::history::RegisterOp::{Read, Write};
+//! use chinwag::sim::history::{History, Register};
 //!
 //! let history = History::<Register>::default();
 //! let write = history.begin(Write(7));   // at every call

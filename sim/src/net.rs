@@ -7,9 +7,10 @@
 //!
 #![cfg_attr(runs_tokio, doc = " ```")]
 #![cfg_attr(not(runs_tokio), doc = " ```no_run")]
+//! # use front_door as chinwag;
 //! use chinwag::Node;
-//! use chinwag_sim::check;
-//! use chinwag_sim::net::{TcpListener, TcpStream};
+//! use chinwag::sim::check;
+//! use chinwag::sim::net::{TcpListener, TcpStream};
 //! use tokio::io::{AsyncReadExt, AsyncWriteExt};
 //!
 //! check(0..2, |world| async move {

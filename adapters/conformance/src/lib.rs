@@ -7,16 +7,17 @@
 //! `#[test]` for each case. Here the runtime is chinwag's own for smol:
 //!
 //! ```
+//! # use front_door as chinwag;
 //! use std::sync::Arc;
 //!
 //! use chinwag::Runtime;
-//! use chinwag_conformance::{Host, Story};
+//! use chinwag::conformance::{Host, Story};
 //!
 //! struct OnSmol;
 //!
 //! impl Host for OnSmol {
 //!     fn runtime(&self) -> Arc<dyn Runtime> {
-//!         Arc::new(chinwag_smol::Smol::new())
+//!         Arc::new(chinwag::smol::Smol::new())
 //!     }
 //!
 //!     fn block_on(&self, story: Story<'_>) {
@@ -24,7 +25,7 @@
 //!     }
 //! }
 //!
-//! chinwag_conformance::suite!(OnSmol);
+//! chinwag::conformance::suite!(OnSmol);
 //! ```
 //!
 //! # Where to look

@@ -41,7 +41,9 @@ pub use signal::{stop_signal, stop_signal_or_exit};
 /// clone ends the node at once, so leave first.
 ///
 /// ```
-/// use chinwag_tokio::{Node, service};
+/// # use front_door as chinwag;
+/// use chinwag::service;
+/// use chinwag::tokio::Node;
 ///
 /// struct Shop;
 ///

@@ -24,7 +24,7 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// The receiver sees no difference.
 ///
 /// ```
-/// use chinwag_tokio::{ByView, Context, Status, View, message, service};
+/// use chinwag::{ByView, Context, Status, View, message, service};
 ///
 /// #[message(name = "order", reply = u64)]
 /// struct Order { items: Vec<String> }

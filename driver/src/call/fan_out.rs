@@ -73,7 +73,7 @@ use crate::serve::service::{Handler, Service};
 /// ```
 /// use std::{collections::BTreeMap, sync::Mutex};
 ///
-/// use chinwag_tokio::{Status, View, chinwag::Node, message, service};
+/// use chinwag::{Node, Status, View, message, service};
 ///
 /// const REPLICAS: usize = 3;
 ///
@@ -109,10 +109,10 @@ use crate::serve::service::{Handler, Service};
 ///
 /// #[tokio::main]
 /// async fn main() -> Result<(), Box<dyn std::error::Error>> {
-///     let mut nodes: Vec<chinwag_tokio::Node> = Vec::new();
+///     let mut nodes: Vec<chinwag::tokio::Node> = Vec::new();
 ///     for id in 1..=3 {
 ///         let seeds = nodes.first().map(|first| first.local_addr().to_string());
-///         let builder = chinwag_tokio::Node::builder(id, "127.0.0.1:0".parse()?).seeds(seeds);
+///         let builder = chinwag::tokio::Node::builder(id, "127.0.0.1:0".parse()?).seeds(seeds);
 ///         let node = builder.start().await?;
 ///         node.add_service(Replica::default())?;
 ///         nodes.push(node);

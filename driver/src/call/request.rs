@@ -19,7 +19,7 @@ use crate::serve::service::{Handler, StreamHandler};
 /// `request` of each client `C` returns one, and so does that of its [`by_view`](crate::ByView).
 ///
 /// ```
-/// use chinwag_tokio::{Balanced, Context, service};
+/// use chinwag::{Balanced, Context, service};
 ///
 /// struct Files;
 ///

@@ -39,7 +39,7 @@ use crate::life::scope::{Scope, Scoped};
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let node = chinwag_tokio::Node::builder(1, "127.0.0.1:0".parse()?).start().await?;
+/// let node = chinwag::tokio::Node::builder(1, "127.0.0.1:0".parse()?).start().await?;
 /// node.runtime().spawn(back_off()).await?;
 /// node.runtime().scope(back_off()).await;
 /// # Ok(())

@@ -51,7 +51,7 @@ const WIDE_ALIGN: usize = 4096;
 /// gives an archived type those traits. To print the value with `{:?}`, write `*view`.
 ///
 /// A map in a view has archived keys. Look up a `String` key with a `&str`, and a `u64` with
-/// `&ArchivedU64::from_native(7)`. Import that type from `chinwag_tokio::rkyv::primitive`. For
+/// `&ArchivedU64::from_native(7)`. Import that type from `chinwag::rkyv::primitive`. For
 /// other keys, a `HashMap` has `get_with`, which takes your key and a function that compares it
 /// with an archived one.
 pub struct View<T: Archive> {

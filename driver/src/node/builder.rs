@@ -44,7 +44,8 @@ use crate::stats::interceptor::Interceptor;
 /// Most nodes need a cluster name, seeds to join through, and the cluster's secret:
 ///
 /// ```no_run
-/// use chinwag_tokio::{Node, Secret};
+/// use chinwag::Secret;
+/// use chinwag::tokio::Node;
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let node = Node::builder(1, "10.0.0.1:7000".parse()?)

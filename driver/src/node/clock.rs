@@ -104,7 +104,8 @@ impl Clock {
     /// use std::io::{self, Write};
     /// use std::time::Duration;
     ///
-    /// use chinwag_tokio::{Node, Timestamp};
+    /// use chinwag::Timestamp;
+    /// use chinwag::tokio::Node;
     /// use tokio::task::spawn_blocking;
     ///
     /// fn save(bound: Timestamp) -> io::Result<()> {

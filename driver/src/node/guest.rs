@@ -85,7 +85,7 @@ use crate::stats::interceptor::Interceptor;
 /// # impl Handler<Hello> for Greeter {
 /// #     async fn handle(&self, _: &Context, _: View<Hello>) -> Result<(), Status> { Ok(()) }
 /// # }
-/// use chinwag_tokio::{Guest, Node};
+/// use chinwag::tokio::{Guest, Node};
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -104,7 +104,8 @@ use crate::stats::interceptor::Interceptor;
 /// between calls:
 ///
 /// ```rust,no_run
-/// # use chinwag_tokio::{Guest, service};
+/// # use chinwag::service;
+/// # use chinwag::tokio::Guest;
 /// # struct Door;
 /// # #[service(name = "door")]
 /// # impl Door { #[method(name = "knock")] async fn knock(&self) {} }

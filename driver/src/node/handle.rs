@@ -36,8 +36,8 @@ use crate::stats::view::ViewStats;
 
 /// A handle to a running cluster node. It is cheap to clone, and every clone is the same node.
 ///
-/// A program starts the `Node` of its adapter, such as `chinwag_tokio::Node`, which dereferences to
-/// this type. Code that takes a `&chinwag::Node` runs on every runtime:
+/// A program starts the `Node` of its adapter, such as `chinwag::tokio::Node`, which dereferences
+/// to this type. Code that takes a `&chinwag::Node` runs on every runtime:
 ///
 /// ```
 /// use std::time::Duration;

@@ -22,7 +22,8 @@ impl Identity {
     /// `World::processes`, host 3 has the name `node3`.
     ///
     /// ```
-    /// use chinwag_tokio::{Identity, Node};
+    /// use chinwag::Identity;
+    /// use chinwag::tokio::Node;
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let builder = Node::builder(Identity::of_host()?, "0.0.0.0:7000".parse()?);

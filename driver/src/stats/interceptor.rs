@@ -29,8 +29,8 @@ use crate::stats::trace::{self, Parent, TraceContext, TraceIds};
 /// calling:
 ///
 /// ```
-/// use chinwag_tokio::server::{CallInfo, Interceptor};
-/// use chinwag_tokio::{Code, Context, Status, service};
+/// use chinwag::server::{CallInfo, Interceptor};
+/// use chinwag::{Code, Context, Status, service};
 ///
 /// /// Sends a token with each call.
 /// struct SendToken(&'static str);
@@ -66,8 +66,8 @@ use crate::stats::trace::{self, Parent, TraceContext, TraceIds};
 ///
 /// #[tokio::main]
 /// async fn main() -> Result<(), Box<dyn std::error::Error>> {
-///     use chinwag_tokio::server::Role;
-///     use chinwag_tokio::Node;
+///     use chinwag::server::Role;
+///     use chinwag::tokio::Node;
 ///
 ///     let users = Authenticate(|token| (token == b"7f3a").then_some("ada"));
 ///     let builder = Node::builder(1, "127.0.0.1:0".parse()?).interceptor(Role::Inbound, users);

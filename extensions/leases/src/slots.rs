@@ -58,7 +58,8 @@ impl Slots {
     /// Raft group:
     ///
     /// ```
-    /// # fn example(leases: chinwag_leases::Leases) -> Result<(), chinwag_leases::LeasesError> {
+    /// # use front_door as chinwag;
+    /// # fn example(leases: chinwag::leases::Leases) -> Result<(), chinwag::leases::LeasesError> {
     /// let slots = leases.spread("jobs", 8)?.needs(["raft jobs"])?;
     /// # Ok(())
     /// # }

@@ -77,16 +77,17 @@ pub use crate::transfer::{Chunks, SnapshotData};
 /// reaches no follower, and holds up all later ones. `Replicated` refuses them.
 ///
 /// This crate needs one exact version of openraft. So use the re-export
-/// `chinwag_openraft::openraft`, and do not depend on `openraft` yourself. Lease reads are
+/// `chinwag::raft::openraft`, and do not depend on `openraft` yourself. Lease reads are
 /// unsafe: see [`RaftGroup::ELECTS_EARLY`]. Only `Replicated` has shards, group ids,
 /// comparisons of snapshots, the `chinwag_raft_*` metrics, backups and pipelining.
 ///
 /// ```rust
+/// # use front_door as chinwag;
 /// use std::collections::BTreeSet;
 ///
-/// use chinwag_openraft::openraft::storage::{RaftLogStorage, RaftStateMachine};
-/// use chinwag_openraft::openraft::{self, Config, EmptyNode, ReadPolicy};
-/// use chinwag_openraft::{OnNode, RaftGroup};
+/// use chinwag::raft::openraft::storage::{RaftLogStorage, RaftStateMachine};
+/// use chinwag::raft::openraft::{self, Config, EmptyNode, ReadPolicy};
+/// use chinwag::raft::{OnNode, RaftGroup};
 ///
 /// openraft::declare_raft_types!(
 ///     Types: D = String, R = (), Node = EmptyNode, AsyncRuntime = OnNode
@@ -101,7 +102,7 @@ pub use crate::transfer::{Chunks, SnapshotData};
 ///     log: impl RaftLogStorage<Types>,
 ///     machine: impl RaftStateMachine<Types, SnapshotData = chinwag::Bytes>,
 /// ) -> Result<(), Box<dyn std::error::Error>> {
-///     let raft = chinwag_openraft::start(node, Config::default(), log, machine).await?;
+///     let raft = chinwag::raft::start(node, Config::default(), log, machine).await?;
 ///     let calls = async {
 ///         raft.initialize(BTreeSet::from([1, 2, 3])).await?; // once, for a new group
 ///         // On the leader:

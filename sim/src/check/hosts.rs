@@ -36,9 +36,10 @@ impl World {
     /// second with `Config::lan`.
     ///
     /// ```
-    /// use chinwag::error::AddServiceError;
+    /// # use front_door as chinwag;
     /// use chinwag::Node;
-    /// use chinwag_sim::{check, millis};
+    /// use chinwag::error::AddServiceError;
+    /// use chinwag::sim::{check, millis};
     ///
     /// check(0..1, |world| async move {
     ///     world.regions(

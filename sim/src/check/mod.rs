@@ -2,7 +2,8 @@
 //! (a simulated cluster), once for each of many seeds.
 //!
 //! ```
-//! use chinwag_sim::{Chaos, Process, Supervisor, check, secs};
+//! # use front_door as chinwag;
+//! use chinwag::sim::{Chaos, Process, Supervisor, check, secs};
 //!
 //! async fn run(process: Process<()>) -> std::io::Result<()> {
 //!     process.disk().write("state", "started")?;

@@ -7,7 +7,8 @@ impl World {
     /// the beginning of the story.
     ///
     /// ```
-    /// use chinwag_sim::{Process, Supervisor, check};
+    /// # use front_door as chinwag;
+    /// use chinwag::sim::{Process, Supervisor, check};
     ///
     /// async fn run(process: Process<()>) -> std::io::Result<()> {
     ///     if !process.disk().exists("state")? {

@@ -8,8 +8,9 @@ impl World {
     /// other findings still do. Call it once for each finding.
     ///
     /// ```
+    /// # use front_door as chinwag;
     /// use chinwag::service;
-    /// use chinwag_sim::{Finding, check};
+    /// use chinwag::sim::{Finding, check};
     ///
     /// struct Account;
     ///

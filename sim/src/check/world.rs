@@ -270,8 +270,9 @@ impl World {
     /// nodes see each other and every `boot` has finished.
     ///
     /// ```
+    /// # use front_door as chinwag;
+    /// use chinwag::sim::check;
     /// use chinwag::{ClusterExtension, Node};
-    /// use chinwag_sim::check;
     ///
     /// struct Name;
     ///
@@ -437,9 +438,10 @@ impl World {
     /// [`Guest`] beside the node. The guest ends when that process does.
     ///
     /// ```
+    /// # use front_door as chinwag;
     /// use chinwag::error::AddServiceError;
+    /// use chinwag::sim::check::check;
     /// use chinwag::{Guest, Node};
-    /// use chinwag_sim::check::check;
     ///
     /// check(0..2, |world| async move {
     ///     let nodes = world.cluster(3, |_: &Node| Ok::<(), AddServiceError>(())).await;

@@ -13,7 +13,8 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// Random faults for [`World::chaos`](crate::World::chaos): their time, kinds and hosts.
 ///
 /// ```
-/// use chinwag_sim::{Chaos, FaultKind, secs};
+/// # use front_door as chinwag;
+/// use chinwag::sim::{Chaos, FaultKind, secs};
 ///
 /// let everyday = Chaos::lasting(secs(60));
 /// let harsher = everyday.clone().with([FaultKind::LostHost]);

@@ -17,7 +17,8 @@ thread_local! {
 /// subscriber's timer:
 ///
 /// ```
-/// use chinwag_sim::check::Moment;
+/// # use front_door as chinwag;
+/// use chinwag::sim::check::Moment;
 /// use tracing_subscriber::fmt::format::Writer;
 ///
 /// let timer: fn(&mut Writer<'_>) -> std::fmt::Result =

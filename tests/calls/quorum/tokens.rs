@@ -1,7 +1,7 @@
 //! The interceptors of the rustdoc of `Interceptor`.
 
-use chinwag_tokio::server::{CallInfo, Interceptor};
-use chinwag_tokio::{Code, Context, Status, service};
+use chinwag::server::{CallInfo, Interceptor};
+use chinwag::{Code, Context, Status, service};
 
 /// Sends a token with each call.
 pub(crate) struct SendToken(pub(crate) &'static str);

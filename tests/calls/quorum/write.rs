@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Mutex};
 
-use chinwag_tokio::{Status, View, chinwag::Node, message, service};
+use chinwag::{Node, Status, View, message, service};
 
 const REPLICAS: usize = 3;
 

@@ -66,7 +66,8 @@ const MOVE_WAIT_MIN: Duration = Duration::from_millis(50);
 /// ```
 /// use std::time::Duration;
 ///
-/// use chinwag_tokio::{Node, Status, service};
+/// use chinwag::tokio::Node;
+/// use chinwag::{Status, service};
 ///
 /// struct Shop;
 ///
@@ -203,7 +204,7 @@ impl<S: Service> Balanced<S> {
     /// enough to call for each request.
     ///
     /// ```
-    /// use chinwag_tokio::{Balanced, Status, service};
+    /// use chinwag::{Balanced, Status, service};
     ///
     /// struct Users;
     ///

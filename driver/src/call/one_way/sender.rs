@@ -21,7 +21,7 @@ use crate::serve::service::{Handler, Service, StreamHandler};
 /// their fate. It comes from [`Client::sender`], and has all the methods of its client.
 ///
 /// ```
-/// use chinwag_tokio::{Client, Status, service};
+/// use chinwag::{Client, Status, service};
 ///
 /// struct Log;
 ///

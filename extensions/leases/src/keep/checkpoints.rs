@@ -23,11 +23,12 @@ use crate::warnings::{self, Warning};
 /// with the highest token, and among those the one with the highest number:
 ///
 /// ```
+/// # use front_door as chinwag;
 /// use std::collections::BTreeMap;
 /// use std::sync::Mutex;
 ///
 /// use chinwag::Bytes;
-/// use chinwag_leases::{BoxError, Checkpoints, LeaseInfo};
+/// use chinwag::leases::{BoxError, Checkpoints, LeaseInfo};
 ///
 /// /// Stands for a table that all nodes share: the version and the state of each slot.
 /// struct Table(Mutex<BTreeMap<u32, ((u64, u64), Bytes)>>);

@@ -47,8 +47,9 @@ impl Loading {
     /// `Cbor<Old>`. If it calls [`Lease::hand_over`](crate::Lease::hand_over), ask for its message:
     ///
     /// ```
+    /// # use front_door as chinwag;
     /// # use chinwag::message;
-    /// # use chinwag_leases::{BoxError, Loading};
+    /// # use chinwag::leases::{BoxError, Loading};
     /// #[message]
     /// struct OldShard { count: u64 }
     ///

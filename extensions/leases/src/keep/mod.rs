@@ -88,8 +88,9 @@ impl Slots {
     /// `load` to make one:
     ///
     /// ```
+    /// # use front_door as chinwag;
     /// # use std::collections::BTreeSet;
-    /// # fn example(leases: chinwag_leases::Leases) -> Result<(), chinwag::Status> {
+    /// # fn example(leases: chinwag::leases::Leases) -> Result<(), chinwag::Status> {
     /// let users = leases.spread("users", 64)?.keep(async |_| Ok(BTreeSet::new()))?;
     /// let is_new = users.with("ada", |names| names.insert("ada".to_owned()))?;
     /// # Ok(())
@@ -228,8 +229,9 @@ impl<S: 'static> Kept<S> {
     /// change is saved.
     ///
     /// ```
+    /// # use front_door as chinwag;
     /// # use std::collections::BTreeSet;
-    /// # use chinwag_leases::Kept;
+    /// # use chinwag::leases::Kept;
     /// # async fn example(users: Kept<BTreeSet<String>>) -> Result<(), chinwag::Status> {
     /// let is_new = users.commit("ada", |names| names.insert("ada".to_owned())).await?;
     /// # Ok(())
@@ -278,8 +280,9 @@ impl<S: 'static> Kept<S> {
     /// slots' numbers. Call it from a timer, for example to expire entries:
     ///
     /// ```
+    /// # use front_door as chinwag;
     /// # use std::collections::BTreeMap;
-    /// # fn example(sessions: chinwag_leases::Kept<BTreeMap<String, u64>>, now: u64) {
+    /// # fn example(sessions: chinwag::leases::Kept<BTreeMap<String, u64>>, now: u64) {
     /// sessions.for_each(|_, expiries| expiries.retain(|_, expiry| *expiry > now));
     /// # }
     /// ```

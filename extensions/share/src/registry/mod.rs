@@ -194,7 +194,8 @@ impl Registry {
     /// changes or none. Watches still report them key by key.
     ///
     /// ```
-    /// # fn example(registry: &chinwag_share::Registry) -> Result<(), chinwag_share::SetError> {
+    /// # use front_door as chinwag;
+    /// # fn example(registry: &chinwag::share::Registry) -> Result<(), chinwag::share::SetError> {
     /// registry.apply([("shard/7", None), ("shard/8", Some("ready"))])
     /// # }
     /// ```

@@ -38,8 +38,10 @@ use crate::sync::{collector, departure, metrics, upkeep};
 /// waits up to 5 s for other members, because they may already have a store.
 ///
 /// ```
-/// use chinwag_store::{Consistency, MemoryStorage, StoreExtension};
-/// use chinwag_tokio::Node;
+/// # use front_door as chinwag;
+/// use chinwag::Consistency;
+/// use chinwag::store::{MemoryStorage, StoreExtension};
+/// use chinwag::tokio::Node;
 ///
 /// #[tokio::main]
 /// async fn main() -> Result<(), Box<dyn std::error::Error>> {

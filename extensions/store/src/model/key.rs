@@ -59,12 +59,13 @@ impl Key {
     /// empty prefix gives all keys.
     ///
     /// ```
+    /// # use front_door as chinwag;
     /// # use std::ops::RangeBounds;
-    /// # use chinwag_store::Key;
+    /// # use chinwag::store::Key;
     /// let range = Key::prefix_range("users/");
     /// assert!(range.contains(&Key::new("users/ada")?));
     /// assert!(!range.contains(&Key::new("users0")?));
-    /// # Ok::<(), chinwag_store::KeyError>(())
+    /// # Ok::<(), chinwag::store::KeyError>(())
     /// ```
     pub fn prefix_range(prefix: impl AsRef<[u8]>) -> (Bound<Self>, Bound<Self>) {
         let prefix = prefix.as_ref();

@@ -19,7 +19,7 @@ use crate::model::key::Key;
 pub(crate) const READ_MAX: usize = 16;
 
 /// The backend in which one replica keeps its documents, such as memory, a file or a database.
-/// [`MemoryStorage`](crate::MemoryStorage) is one implementation. `chinwag_store::suite` has the
+/// [`MemoryStorage`](crate::MemoryStorage) is one implementation. `chinwag::store::suite` has the
 /// tests that every implementation must pass.
 ///
 /// All methods take `&self` and may run concurrently. An implementation must guarantee:

@@ -1,7 +1,8 @@
 //! The tests that every [`Storage`] must pass, as a library.
 //!
 //! ```
-//! use chinwag_store::{MemoryStorage, suite};
+//! # use front_door as chinwag;
+//! use chinwag::store::{MemoryStorage, suite};
 //! use std::collections::BTreeMap;
 //!
 //! #[derive(Default)]

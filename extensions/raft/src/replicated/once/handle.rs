@@ -44,8 +44,9 @@ const NO_OUTPUT: &str = "the write was applied, but its output is no longer save
 /// methods, such as [`read`](Replicated::read).
 ///
 /// ```
+/// # use front_door as chinwag;
+/// use chinwag::raft::{Replicated, Sessions, StateMachine};
 /// use chinwag::{Node, Status};
-/// use chinwag_openraft::{Replicated, Sessions, StateMachine};
 ///
 /// async fn run<S: StateMachine>(node: &Node, command: S::Command) -> Result<S::Output, Status> {
 ///     let client = Sessions::<S>::new(Replicated::client(node, [1, 2, 3]));

@@ -52,8 +52,9 @@ impl Keyspace {
     /// when you ask for it, so a later page can show later writes.
     ///
     /// ```
+    /// # use front_door as chinwag;
     /// # use std::ops::Bound;
-    /// # use chinwag_store::{Key, Keyspace, ReadError};
+    /// # use chinwag::store::{Key, Keyspace, ReadError};
     /// # async fn all(keyspace: &Keyspace) -> Result<Vec<Key>, ReadError> {
     /// let mut keys = Vec::new();
     /// let mut from = Bound::Unbounded;

@@ -72,7 +72,8 @@ impl Keyspace {
     /// [`Watcher::load`] waits for that copy.
     ///
     /// ```
-    /// # use chinwag_store::{Keyspace, ReadError};
+    /// # use front_door as chinwag;
+    /// # use chinwag::store::{Keyspace, ReadError};
     /// # async fn mirror(flags: &Keyspace) -> Result<(), ReadError> {
     /// let mut watcher = flags.watch("shop/");
     /// let mut mirror = watcher.load().await?;
