@@ -170,9 +170,9 @@ async fn trace_an_order(set_up: fn(&Node)) -> Result<Vec<SpanData>, Box<dyn Erro
         nodes.push(node);
     }
     for node in &nodes {
-        node.wait_for(|view| view.live() == 3, Duration::from_secs(60)).await?;
+        node.wait_for(|view| view.live() == 3, Duration::from_mins(1)).await?;
     }
-    let shop = ShopClient(nodes[0].client(2).timeout(Duration::from_secs(60)));
+    let shop = ShopClient(nodes[0].client(2).timeout(Duration::from_mins(1)));
     shop.reserve().await?; // outside of any trace
     // The inner span is not exported, and must not split the trace.
     let order = async { shop.order().instrument(debug_span!("details")).await };

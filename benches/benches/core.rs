@@ -1,6 +1,7 @@
 //! `cargo bench -p chinwag-benches --bench core [-- FILTER] [--json FILE]`: the operations of the
 //! core that no peer has. The benches `clock` and `membership` measure the others.
 
+use std::assert_matches;
 use std::hint::black_box;
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -70,7 +71,7 @@ fn connections(harness: &mut Harness) -> Table {
         let frame = pair.one_way(&body);
         let into = Entrant::new(Role::Chinwag, "frame in", || {
             receive(&mut pair.acceptor, &mut pair.acceptor_reads, black_box(&frame));
-            assert!(matches!(black_box(pair.acceptor.poll_event()), Some(Event::OneWay { .. })));
+            assert_matches!(black_box(pair.acceptor.poll_event()), Some(Event::OneWay { .. }));
         });
         harness.measure(&mut table, &format!("{size} bytes"), vec![out, into], 1.0);
     }

@@ -20,7 +20,7 @@ use crate::table::{Better, Role, Table};
 pub type Failure = Box<dyn Error + Send + Sync>;
 
 /// The time over which idle traffic is counted.
-pub const IDLE_TIME: Duration = Duration::from_secs(60);
+pub const IDLE_TIME: Duration = Duration::from_mins(1);
 
 #[derive(Parser)]
 #[command(about = "The registry and the topics")]

@@ -148,7 +148,7 @@ mod tests {
         let (sender, has_read) = mpsc::channel();
         thread::spawn(move || sender.send(reader.read(&mut [0; 2])));
         writer.write_all(&[7]).expect("written");
-        let read = has_read.recv_timeout(Duration::from_secs(60)).expect("the reader has woken");
+        let read = has_read.recv_timeout(Duration::from_mins(1)).expect("the reader has woken");
         assert_eq!(read.expect("read"), 1);
     }
 }

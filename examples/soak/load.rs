@@ -33,7 +33,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The time that node 1 may take to become idle after the others have left. It probes dropped nodes
 /// one by one, up to 4.5 s apart when a busy host has slowed its probing the most. It then suspects
 /// the last one for another 12 s.
-const REST_MAX: Duration = Duration::from_secs(60);
+const REST_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
 struct Counters {

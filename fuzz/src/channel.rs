@@ -109,8 +109,8 @@ impl World {
             message_len_max: 128 << 10,
             request_budget: 512 << 10,
             outbound_len_max: 64 << 10,
-            hello_timeout: Duration::from_secs(3_600),
-            keepalive_timeout: Duration::from_secs(3_600),
+            hello_timeout: Duration::from_hours(1),
+            keepalive_timeout: Duration::from_hours(1),
             ..Config::default()
         });
         let sending = |mailbox| SendingEnd {

@@ -103,7 +103,7 @@ impl Story {
             refusals,
             // A node in quarantine refutes nothing, and the model lacks that rule.
             quarantine: false,
-            tombstone_lifetime: Duration::from_secs(120),
+            tombstone_lifetime: Duration::from_mins(2),
             tombstones_max: 16,
             ..Config::lan()
         };

@@ -1,5 +1,6 @@
 //! Calls, streams and messages between far regions (`docs/data-centres.md`).
 
+use std::assert_matches;
 use std::cell::Cell;
 
 use chinwag::Raw;
@@ -59,7 +60,7 @@ fn a_topic_carries_as_much_as_a_stream() {
         let there = nodes[1].add_extension(TopicsExtension::new()).await.expect("added");
         let mut news = here.subscribe::<Raw>("news").await.expect("subscribed");
         nodes[1].spawn(async move { while there.publish("news", &zeros(16_000)).await.is_ok() {} });
-        let read = async || assert!(matches!(news.next().await, Some(Item::Message { .. })));
+        let read = async || assert_matches!(news.next().await, Some(Item::Message { .. }));
         let carried = 16_000 * steps_per_round_trip(&world, 12, read).await;
         assert!(carried >= 3_500_000, "{carried} bytes");
     });

@@ -1,5 +1,6 @@
 //! How calls fail: cancellation, deadlines, peers that die or cannot be reached, and refusals.
 
+use std::assert_matches;
 use std::future::poll_fn;
 use std::pin::pin;
 
@@ -18,7 +19,7 @@ async fn until_waiting(world: &World, worker: &Worker, count: usize, calls: impl
             world.run_for(millis(1)).await;
         }
     });
-    assert!(matches!(select(calls, begun).await, Either::Right(_)), "no handler answers");
+    assert_matches!(select(calls, begun).await, Either::Right(_), "no handler answers");
 }
 
 /// One way takes at least 40 ms. The first calls end normally, so that the later ones reuse a slot.
@@ -125,7 +126,7 @@ fn calls_to_a_peer_end_at_the_moment_it_is_declared_dead_each_once() {
         let freeze = || world.now_goes_wrong().lasting(secs(30)).pause(2);
         let is_known = || nodes[0].members().get(3.into()).is_none();
         for end in fail_calls((&world, &nodes, &worker), 300, freeze, is_known).await {
-            assert!(matches!(end, (Code::PeerGone, Some(after)) if after <= millis(1)), "{end:?}");
+            assert_matches!(end, (Code::PeerGone, Some(after)) if after <= millis(1));
         }
         world.calm().converges_within(secs(60)).await;
     });

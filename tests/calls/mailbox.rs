@@ -1,5 +1,6 @@
 //! One-way messages begin in order and have flow control, to a peer and to the node itself.
 
+use std::assert_matches;
 use std::pin::pin;
 
 use chinwag::client::OneWaySender;
@@ -338,6 +339,6 @@ fn a_slow_service_in_the_shared_mailbox_is_named_with_the_remedy() {
         }
         world.run_for(secs(90)).await;
         let lines = warnings.of(2, "own_mailbox");
-        assert!(matches!(&lines[..], [line] if line.contains("worker")), "{lines:?}");
+        assert_matches!(&lines[..], [line] if line.contains("worker"), "{lines:?}");
     });
 }

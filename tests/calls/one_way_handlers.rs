@@ -1,5 +1,6 @@
 //! Nobody awaits the handler of a one-way message. So it has no deadline, and its error is logged.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -125,12 +126,12 @@ fn s5_6_3_the_error_of_a_handler_is_a_warning_once_a_minute() {
         }
         world.run_for(secs(61)).await;
         let lines = log.of(to, "post.bounce");
-        assert!(matches!(&lines[..], [line] if line.contains("no such address")), "{lines:?}");
+        assert_matches!(&lines[..], [line] if line.contains("no such address"), "{lines:?}");
 
         client.bounce(100).await.expect("accepted");
         world.run_for(secs(1)).await;
         let lines = log.of(to, "post.bounce");
-        assert!(matches!(&lines[..], [_, line] if line.contains("2 more since")), "{lines:?}");
+        assert_matches!(&lines[..], [_, line] if line.contains("2 more since"), "{lines:?}");
         assert_eq!(client.0.flush().await, Ok(()), "each handler has started");
     });
 }

@@ -1,5 +1,6 @@
 //! Wrong settings and wrong use get an error or a warning that names the cause.
 
+use std::assert_matches;
 use std::fmt::Display;
 
 use chinwag::{Code, Node, Raw};
@@ -127,7 +128,7 @@ fn a_state_of_another_type_or_size_or_without_an_heir_is_an_error() {
 
         withdraw(heir);
         let error = lease.hand_over(&Raw::from(vec![0; 17 << 20])).await;
-        assert!(matches!(error, Err(HandOverError::Failed(_, it)) if it.code == Code::TooLarge));
+        assert_matches!(error, Err(HandOverError::Failed(_, it)) if it.code == Code::TooLarge);
 
         let last = 3 - leader - heir;
         let lease = slots[last as usize].next().await.expect("it competes");

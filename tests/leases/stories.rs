@@ -1,5 +1,6 @@
 //! What a program sees of its leases.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -157,7 +158,7 @@ fn a_leader_that_is_cut_off_is_warned_before_its_lease_lapses() {
 
         // The state is kept until the node learns of the later lease.
         let error = lease.hand_over(&1_u64).await.expect_err("it is cut off");
-        assert!(matches!(&error, HandOverError::Failed(_, it) if it.may_have_run()), "{error}");
+        assert_matches!(&error, HandOverError::Failed(_, it) if it.may_have_run(), "{error}");
         let failures = || node.stats().extension("chinwag_leases_hand_overs_failed_total");
         assert_eq!(failures(), Some(0));
         world.calm().converges_within(secs(60)).await;

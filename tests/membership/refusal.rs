@@ -67,7 +67,7 @@ fn firewalls_translators_and_proxies_kill_nobody() {
         check(0..6, |world| async move {
             let mut watches = cluster(&world, 5).await;
             world.now_goes_wrong().links(quality);
-            world.run_for(Duration::from_secs(60)).await;
+            world.run_for(Duration::from_mins(1)).await;
             assert_eq!(causes(&mut watches), [], "{quality:?}");
         });
     }
@@ -119,7 +119,7 @@ fn the_stopped_are_not_dead() {
 fn exhausted_descriptors_kill_nobody() {
     check(0..6, |world| async move {
         let mut watches = cluster(&world, 5).await;
-        let minute = Duration::from_secs(60);
+        let minute = Duration::from_mins(1);
         world.now_goes_wrong().lasting(minute).fault(Fault::NoDescriptors(4));
         world
             .now_goes_wrong()

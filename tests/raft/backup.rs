@@ -1,5 +1,6 @@
 //! A backup has the group's writes, or fails and says why.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 
@@ -259,7 +260,7 @@ fn a_flipped_flag_in_the_log_of_a_killed_replica_loses_no_write() {
             disk.write("flipped", bytes).expect("written");
             match Replicated::recover_simulated(&disk, "flipped", to, 1, Map::default(), 7).await {
                 Ok(end) => assert_eq!(end.index, 2, "bit {bit}"),
-                Err(error) => assert!(matches!(error, BackupError::BadSource { .. }), "{error}"),
+                Err(error) => assert_matches!(error, BackupError::BadSource { .. }, "{error}"),
             }
         }
     });

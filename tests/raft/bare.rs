@@ -1,5 +1,6 @@
 //! Tests of the low-level `start`, which returns openraft's own handle.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chinwag::Node;
@@ -167,11 +168,11 @@ fn a_member_stops_and_starts_again_on_its_node() {
         let refusal =
             async |config| start(&node, config, RedbLog::in_memory()).await.err().expect("no");
         let twice = refusal(config()).await;
-        assert!(matches!(twice, StartError::Service(_)), "{twice}");
+        assert_matches!(twice, StartError::Service(_), "{twice}");
         let invalid = refusal(Config { election_timeout_max: 1, ..config() }).await;
         assert!(invalid.to_string().contains("election timeout"), "{invalid}");
         let no_room = refusal(Config { api_channel_size: Some(0), ..config() }).await;
-        assert!(matches!(no_room, StartError::Config(_)), "{no_room}");
+        assert_matches!(no_room, StartError::Config(_), "{no_room}");
 
         chinwag_openraft::stop(&node, &raft).await;
         world.run_for(millis(1)).await;

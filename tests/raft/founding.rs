@@ -1,6 +1,7 @@
 //! A group that exists is not founded again, and two groups of one name never mix.
 //! That holds even for replicas that have `may_found(true)` at every start.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -172,7 +173,7 @@ fn a_replica_that_meets_a_second_group_ends_and_keeps_its_file() {
         world.start(2).await;
         world.run_for(millis(100)).await;
         let end = group.on(2).stopped().await;
-        assert!(matches!(end, ReplicaError::OtherGroup { leader: 1 | 2, .. }), "{end}");
+        assert_matches!(end, ReplicaError::OtherGroup { leader: 1 | 2, .. }, "{end}");
         assert_eq!(group.map(2).get("0"), None);
         assert_eq!(group.on(0).read("a".into()).await.expect("the second goes on"), None);
 
@@ -272,7 +273,7 @@ fn a_replica_ends_rather_than_give_up_a_committed_entry() {
 
         let (holder, map) = start(&world, 3, open(&world, 3), &FIVE).await;
         let end = holder.stopped().await;
-        assert!(matches!(end, ReplicaError::OtherGroup { leader: 5, .. }), "{end}");
+        assert_matches!(end, ReplicaError::OtherGroup { leader: 5, .. }, "{end}");
         assert_eq!(map.get("a").as_deref(), Some("not on 5"));
     });
 }

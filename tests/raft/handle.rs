@@ -1,5 +1,6 @@
 //! `Replicated`: where it works, what it refuses, and how its replica ends.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -128,18 +129,18 @@ fn a_replica_stops_and_starts_again_on_its_node() {
 
         assert!(open(host).expect_err("it is open").to_string().contains("in use"));
         let twice = refusal(RedbLog::in_memory(), Settings::default()).await;
-        assert!(matches!(twice, ReplicaError::Service(_)), "{twice}");
+        assert_matches!(twice, ReplicaError::Service(_), "{twice}");
         let invalid = Settings::default().election_timeout(Duration::ZERO);
         assert!(
             refusal(RedbLog::in_memory(), invalid).await.to_string().contains("election_timeout")
         );
 
         group.on(host).stop().await;
-        assert!(matches!(group.on(host).stopped().await, ReplicaError::Stopped));
+        assert_matches!(group.on(host).stopped().await, ReplicaError::Stopped);
         group.on(host).write(put("a", "1")).await.expect("two of three");
         group.on(leader).stop().await;
         let foreign = refusal(open(leader).expect("closed"), Settings::default()).await;
-        assert!(matches!(foreign, ReplicaError::OtherOwner { .. }), "{foreign}");
+        assert_matches!(foreign, ReplicaError::OtherOwner { .. }, "{foreign}");
 
         let dropped = start(open(host).expect("closed"), Map::default(), Settings::default());
         assert!(pin!(dropped).poll(&mut Context::from_waker(Waker::noop())).is_pending());
@@ -153,7 +154,7 @@ fn a_replica_stops_and_starts_again_on_its_node() {
         assert_eq!(map.get("a").as_deref(), Some("1"));
         // This fails if a task of the replica outlives its node.
         world.shut_down(host).await;
-        assert!(matches!(again.stopped().await, ReplicaError::Stopped));
+        assert_matches!(again.stopped().await, ReplicaError::Stopped);
         assert!(!again.write(put("c", "3")).await.expect_err("ended").may_have_run());
     });
 }
@@ -166,7 +167,7 @@ async fn a_panic_fails_a_read_and_stops_a_replica_that_applies() {
     let handle = Replicated::start(&node, [1], RedbLog::in_memory(), Map::default()).await;
     let handle = handle.expect("starts").timeout(secs(60));
     let batch = join_all(["a", "panic", "b"].map(|key| handle.read(key.into()))).await;
-    assert!(matches!(batch[..], [Ok(None), Err(_), Ok(None)]), "{batch:?}");
+    assert_matches!(batch[..], [Ok(None), Err(_), Ok(None)], "{batch:?}");
     let read = batch[1].as_ref().expect_err("it panics");
     assert!(read.message.contains("`StateMachine::query` has panicked: a planted"), "{read}");
     let in_task = handle.clone();

@@ -1,5 +1,6 @@
 //! Tests of `RedbLog` without a Raft group.
 
+use std::assert_matches;
 use std::fs;
 
 use chinwag::Node;
@@ -149,16 +150,16 @@ async fn a_file_that_cannot_be_used_is_refused_by_name_and_kept() {
     };
     for text in ["", "notes"] {
         fs::write(&path, text).expect("written");
-        assert!(matches!(fault().await, LogFault::NotALog), "{:?}", fault().await);
+        assert_matches!(fault().await, LogFault::NotALog);
         assert_eq!(fs::read(&path).expect("kept"), text.as_bytes());
     }
     fs::remove_file(&path).expect("removed");
     drop(redb::Database::create(&path).expect("a database of another program"));
-    assert!(matches!(fault().await, LogFault::NotALog));
+    assert_matches!(fault().await, LogFault::NotALog);
 
     fs::remove_file(&path).expect("removed");
     let mut log = RedbLog::open(&path).await.expect("created");
-    assert!(matches!(fault().await, LogFault::InUse));
+    assert_matches!(fault().await, LogFault::InUse);
     RaftLogStorageExt::<Types>::blocking_append(&mut log, [entry(1, 0, 64)]).await.expect("saved");
     log.close().await.expect("closed");
     let whole = fs::read(&path).expect("read");
@@ -166,7 +167,7 @@ async fn a_file_that_cannot_be_used_is_refused_by_name_and_kept() {
     damaged[whole.windows(64).position(|it| it == [b'x'; 64]).expect("the entry")] = b'y';
     for bytes in [&damaged[..], &whole[..whole.len() / 2]] {
         fs::write(&path, bytes).expect("written");
-        assert!(matches!(fault().await, LogFault::Damaged(_)), "{:?}", fault().await);
+        assert_matches!(fault().await, LogFault::Damaged(_));
     }
 
     fs::remove_file(&path).expect("removed");
@@ -176,5 +177,5 @@ async fn a_file_that_cannot_be_used_is_refused_by_name_and_kept() {
     writes.open_table(head).expect("the head").insert("format", 2).expect("written");
     writes.commit().expect("committed");
     drop(database);
-    assert!(matches!(fault().await, LogFault::Format { found: 2, known: 1 }));
+    assert_matches!(fault().await, LogFault::Format { found: 2, known: 1 });
 }

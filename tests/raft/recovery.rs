@@ -1,5 +1,6 @@
 //! Backups, and the recovery of a group from one file.
 
+use std::assert_matches;
 use std::fs;
 
 use chinwag::Node;
@@ -42,7 +43,7 @@ fn one_file_revives_a_group_and_a_forgotten_replica_ends() {
         let handle = group.on(survivor);
         handle.timeout(secs(4)).set_voters(VOTERS).await.expect_err("one has the old file");
         let end = group.on(forgotten).stopped().await;
-        assert!(matches!(end, ReplicaError::OtherGroup { .. }), "{end}");
+        assert_matches!(end, ReplicaError::OtherGroup { .. }, "{end}");
 
         crate::group::restart_empty(&world, forgotten).await;
         handle.set_voters(VOTERS).await.expect("all have joined");
@@ -74,14 +75,14 @@ async fn a_source_or_a_target_that_cannot_be_used_is_refused_by_name() {
     assert_eq!(handle.backup(path("backup")).await.expect("taken"), 2);
     let twice = handle.backup(path("backup")).await.expect_err("it exists");
     assert!(twice.to_string().contains("exists already"), "{twice}");
-    assert!(matches!(fault("log", "new").await.fault, LogFault::InUse));
+    assert_matches!(fault("log", "new").await.fault, LogFault::InUse);
     handle.stop().await;
-    assert!(matches!(handle.backup(path("late")).await, Err(BackupError::NoReplica)));
+    assert_matches!(handle.backup(path("late")).await, Err(BackupError::NoReplica));
 
     let on_backup = Replicated::start(&node, [1], open("backup").await, Map::default()).await;
     assert!(on_backup.expect_err("a backup").to_string().contains("is a backup"));
     open("empty").await.close().await.expect("closed");
-    assert!(matches!(recover("empty", "new").await, Err(BackupError::Empty)));
+    assert_matches!(recover("empty", "new").await, Err(BackupError::Empty));
     assert_eq!(fault("missing", "new").await.path, path("missing"));
     assert_eq!(fault("backup", "log").await.path, path("log"));
     let whole = fs::read(path("log")).expect("read");
@@ -92,7 +93,7 @@ async fn a_source_or_a_target_that_cannot_be_used_is_refused_by_name() {
         assert!(error.contains(why) && error.contains("keep it"), "{error}");
     }
     let foreign = Replicated::recover(path("backup"), path("new"), 1, Kv::default()).await;
-    assert!(matches!(foreign, Err(BackupError::OtherName(name)) if name == "map"));
+    assert_matches!(foreign, Err(BackupError::OtherName(name)) if name == "map");
     assert_eq!(folder.path().read_dir().expect("listed").count(), 5, "a failure has left a file");
 
     let end = recover("log", "new").await.expect("recovered");

@@ -1,5 +1,6 @@
 //! Tests of the openraft runtime `OnNode`, inside and outside a node's tasks.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use chinwag::Node;
@@ -30,7 +31,7 @@ async fn metrics_are_printed_serialised_and_awaited_in_a_plain_task() {
         let metrics = raft.wait(Some(secs(60))).leader_with_quorum_acked(None, "a leader").await;
         let metrics = metrics.expect("it leads");
         let never = raft.wait(Some(millis(20))).metrics(|_| false, "never").await;
-        assert!(matches!(never, Err(WaitError::Timeout(..))), "{never:?}");
+        assert_matches!(never, Err(WaitError::Timeout(..)));
         (metrics.to_string(), serde_json::to_value(&metrics).expect("serialised"))
     });
     let (text, json) = handler.await.expect("no panic");

@@ -5,6 +5,8 @@ mod loading;
 mod many;
 mod moves;
 
+use std::assert_matches;
+
 use chinwag::extension::NodeExt;
 use chinwag::monitoring::Health;
 use chinwag::server::Role;
@@ -84,7 +86,7 @@ fn a_shard_of_another_type_with_the_same_name_is_refused() {
         let state = Once::new(Map::default());
         let second = Replicated::start_with(&node, [1], log, state, Settings::default().shard(2));
         let refusal = second.await.expect_err("the name is taken");
-        assert!(matches!(refusal, ReplicaError::Service(_)), "{refusal}");
+        assert_matches!(refusal, ReplicaError::Service(_), "{refusal}");
         first.write(put("a", "1")).await.expect("the first one goes on");
     });
 }
@@ -115,7 +117,7 @@ fn the_files_of_one_shard_are_refused_by_any_other_group() {
             ("plain", plain.shard(0), "map"),
         ] {
             let end = try_start(name, settings).await.expect_err("another's file");
-            assert!(matches!(&end, ReplicaError::OtherOwner { group, .. } if group == owner));
+            assert_matches!(&end, ReplicaError::OtherOwner { group, .. } if group == owner);
         }
         let recovered = try_start("to", plain.shard(1)).await.expect("it starts");
         assert_eq!(recovered.read("a".into()).await.expect("read").as_deref(), Some("1"));

@@ -1,5 +1,6 @@
 //! A state whose snapshot does not encode.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use chinwag::Node;
@@ -89,7 +90,7 @@ fn replicas_keep_their_logs_until_a_snapshot_encodes() {
         }
         assert_eq!(warnings(&node), [("the snapshot does not encode on".into(), vec![1])]);
         let refused = group.backup("data/backup").await.expect_err("it does not encode");
-        assert!(matches!(refused, BackupError::State(_)), "{refused}");
+        assert_matches!(refused, BackupError::State(_), "{refused}");
 
         // One replica restarts on its file, and one without it.
         start(&world, &world.restart(1).await).await;

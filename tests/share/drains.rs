@@ -1,5 +1,6 @@
 //! The topics and the registry while a node drains: it has announced its leave, and still works.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use chinwag::cluster::{OnRuntime, State};
@@ -213,10 +214,10 @@ fn the_registry_of_a_leaver_stays_current_until_it_is_drained() {
             world.run_for(secs(3)).await;
             let holders = Vec::from_iter(leaver.get("k").iter().map(|entry| entry.member.get()));
             // The watch reports only the entries from before the leave, and 3 has left since.
-            assert!(matches!(changes.next().await, Some(Change::Set(it)) if it.member.get() == 3));
-            assert!(matches!(changes.next().await, Some(Change::Set(it)) if it.member.get() == 2));
+            assert_matches!(changes.next().await, Some(Change::Set(it)) if it.member.get() == 3);
+            assert_matches!(changes.next().await, Some(Change::Set(it)) if it.member.get() == 2);
             let removal = changes.next().await;
-            assert!(matches!(removal, Some(Change::Removed { member, .. }) if member.get() == 3));
+            assert_matches!(removal, Some(Change::Removed { member, .. }) if member.get() == 3);
             assert_eq!((holders, changes.next().await), (vec![1, 2, 4], None));
         })
         .await;

@@ -1,5 +1,7 @@
 //! `ready` on a node that has not joined its cluster yet.
 
+use std::assert_matches;
+
 use chinwag::Node;
 use chinwag_share::{Registry, RegistryExtension, SyncError, Topics, TopicsExtension};
 use chinwag_sim::{Handles, World, check, millis, secs};
@@ -37,7 +39,7 @@ fn ready_waits_for_the_join() {
 
         world.run_for(secs(1)).await;
         let item = news.try_next();
-        assert!(matches!(item, Some(chinwag_share::Item::Message { .. })), "{item:?}");
+        assert_matches!(item, Some(chinwag_share::Item::Message { .. }));
     });
 }
 
@@ -52,7 +54,7 @@ fn ready_times_out_while_the_seeds_are_absent_but_flush_does_not() {
         let (registry, topics) = handles.get(1).expect("it runs");
         for result in [registry.ready().await, topics.ready().await] {
             let error = result.expect_err("no seed answers");
-            assert!(matches!(error, SyncError::TimedOut { .. }), "{error}");
+            assert_matches!(error, SyncError::TimedOut { .. }, "{error}");
             assert!(error.to_string().contains("has not joined"), "{error}");
         }
         registry.flush().await.expect("it knows no member");

@@ -1,5 +1,6 @@
 //! Scenario tests of the registry.
 
+use std::assert_matches;
 use std::iter::from_fn;
 
 use chinwag::cluster::Metadata;
@@ -151,7 +152,7 @@ fn the_entries_of_one_member_are_listed_with_its_epoch() {
             writer.flush().await.expect("all answer");
             assert_eq!((listed(0), listed(1)), (vec!["b".into()], keys.map(String::from).into()));
             let epoch = cluster.node(1).epoch();
-            assert!(matches!(changes.try_next(), Some(Change::Set(it)) if it.epoch == epoch));
+            assert_matches!(changes.try_next(), Some(Change::Set(it)) if it.epoch == epoch);
             world.now_goes_wrong().lasting(secs(1)).kill(1);
             world.run_for(secs(5)).await;
         }
@@ -194,9 +195,7 @@ fn a_member_that_cannot_be_read_is_stale_and_named() {
         world.now_goes_wrong().fault(Fault::Link { from: vec![], to: vec![], quality });
         writer.set("k", "new").expect("it fits");
         let error = writer.flush().await.expect_err("it cannot be reached");
-        assert!(
-            matches!(error, SyncError::TimedOut { missing, .. } if missing == [NodeId::new(1)])
-        );
+        assert_matches!(error, SyncError::TimedOut { missing, .. } if missing == [NodeId::new(1)]);
         world.run_for(secs(30)).await;
         assert_eq!(due(&mut changes), ["2 stale"]);
         assert!(reader.get("k")[0].is_stale);
@@ -235,7 +234,7 @@ fn limits_are_checked_at_both_ends() {
         let one = nodes[0].add_extension(small).await.expect("added");
         let two = nodes[1].add_extension(RegistryExtension::new()).await.expect("added");
         let again = nodes[1].add_extension(RegistryExtension::new()).await;
-        assert!(matches!(again, Err(InitError::AlreadyAdded)));
+        assert_matches!(again, Err(InitError::AlreadyAdded));
         let value = vec![0; ENTRY_LEN_MAX - 3];
         assert_eq!(two.set("four", &value), Err(SetError::TooLarge { len: ENTRY_LEN_MAX + 1 }));
         (0..128).for_each(|key| two.set(format!("{key:03}"), &value).expect("it fits"));
@@ -291,7 +290,7 @@ fn watches_see_the_value_that_a_member_sets_just_before_it_leaves() {
         assert!(world.now() - began < secs(1));
         for watch in watches {
             let first = watch.await.expect("the node runs");
-            assert!(matches!(first, Ok(Some(Change::Set(_)))), "{first:?}");
+            assert_matches!(first, Ok(Some(Change::Set(_))));
         }
     });
 }
@@ -328,9 +327,9 @@ fn a_plan_is_replaced_as_a_whole_or_not_at_all() {
         writer.flush().await.expect("all answer");
         let old = reader.list("");
 
-        assert!(matches!(writer.apply(plan('a', Some(2_000))), Err(SetError::Full { .. })));
+        assert_matches!(writer.apply(plan('a', Some(2_000))), Err(SetError::Full { .. }));
         let too_large = writer.apply(plan('b', None).chain(plan('c', Some(ENTRY_LEN_MAX))));
-        assert!(matches!(too_large, Err(SetError::TooLarge { .. })));
+        assert_matches!(too_large, Err(SetError::TooLarge { .. }));
         assert!(writer.list("") == old);
 
         let overwritten = plan('a', Some(9_000));

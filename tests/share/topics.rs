@@ -1,5 +1,6 @@
 //! Scenario tests of the topics.
 
+use std::assert_matches;
 use std::iter::from_fn;
 use std::sync::{Arc, Mutex};
 
@@ -91,7 +92,7 @@ fn a_thin_link_slows_the_publisher_down_with_a_longer_stall_timeout() {
             publisher.publish("t", &large()).await.expect("published");
         }
         for _ in 0..30 {
-            assert!(matches!(blobs.next().await, Some(Item::Message { .. })));
+            assert_matches!(blobs.next().await, Some(Item::Message { .. }));
         }
     });
 }
@@ -126,7 +127,7 @@ fn idle_periods_new_keys_and_a_leave_cause_no_gap() {
         world.shut_down(1).await;
         world.run_for(secs(5)).await;
         assert_eq!(due(&mut numbers), (0..=count).map(Ok).collect::<Vec<_>>());
-        assert!(matches!(publisher.publish("t", &count).await, Err(PublishError::Closed)));
+        assert_matches!(publisher.publish("t", &count).await, Err(PublishError::Closed));
         assert_eq!(publisher.subscribe::<u64>("t").await.err(), Some(SubscribeError::Closed));
         world.shut_down(0).await;
         assert!(numbers.next().await.is_none());
@@ -161,7 +162,7 @@ fn a_burst_is_slowed_down_and_a_leave_delivers_its_rest() {
             let counts = counts.clone();
             cluster.node(host).spawn(async move {
                 while let Some(item) = blobs.next().await {
-                    assert!(matches!(item, Item::Message { .. }), "{item:?}");
+                    assert_matches!(item, Item::Message { .. });
                     lock(&counts)[host as usize] += 1;
                 }
             });
@@ -204,9 +205,9 @@ fn a_stalled_member_delays_each_wait_only_once_and_gets_a_gap() {
         assert_eq!([due(&mut first), due(&mut second)], [[Err(GapReason::Late)]; 2]);
         assert_eq!(warnings.of(1, "member 2 has taken no messages").len(), 1);
         world.run_for(secs(5)).await;
-        assert!(matches!(from_fn(|| blobs.try_next()).last(), Some(Item::Gap { .. })));
+        assert_matches!(from_fn(|| blobs.try_next()).last(), Some(Item::Gap { .. }));
         topics.publish("t", &large()).await.expect("published");
-        assert!(matches!(blobs.next().await, Some(Item::Message { .. })));
+        assert_matches!(blobs.next().await, Some(Item::Message { .. }));
         assert_eq!(due(&mut topics.subscribe("c").await.expect("subscribed")), []);
     });
 }
@@ -223,9 +224,7 @@ fn the_largest_message_follows_any_number_of_small_ones() {
             for blob in std::iter::repeat_n(Raw::from(vec![0; 2_000]), count).chain([large()]) {
                 topics.publish("t", &blob).await.expect("published");
                 world.run_for(millis(10)).await;
-                assert!(
-                    matches!(blobs.try_next(), Some(Item::Message { body, .. }) if body == blob.0)
-                );
+                assert_matches!(blobs.try_next(), Some(Item::Message { body, .. }) if body == blob.0);
             }
         }
     });
@@ -243,7 +242,7 @@ fn an_unread_subscription_gets_one_gap_and_slows_nobody() {
         assert!(world.now() - began < millis(200));
         world.run_for(secs(1)).await;
         let items: Vec<_> = from_fn(|| blobs.try_next()).collect();
-        assert!(matches!(items[5..], [Item::Gap { reason: GapReason::Overflow, .. }]));
+        assert_matches!(items[5..], [Item::Gap { reason: GapReason::Overflow, .. }]);
         assert_eq!(warnings.of(2, "queue_len_max").len(), 1);
         assert_eq!(cluster.node(1).stats().extension("chinwag_topics_gaps_total"), Some(1));
     });
@@ -258,10 +257,10 @@ fn other_types_and_killed_publishers_give_gaps_and_large_things_errors() {
         topics.publish("t", &1_i64).await.expect("published");
         topics.publish("t", &2_u64).await.expect("published");
         let error = topics.publish("t", &Raw::from(vec![0; MESSAGE_LEN_MAX + 1])).await;
-        assert!(matches!(error, Err(PublishError::TooLarge { .. })));
+        assert_matches!(error, Err(PublishError::TooLarge { .. }));
         let name = "n".repeat(256);
         let error = topics.publish(&name, &3_u64).await;
-        assert!(matches!(error, Err(PublishError::NameTooLong { len: 256 })));
+        assert_matches!(error, Err(PublishError::NameTooLong { len: 256 }));
         let error = topics.subscribe::<u64>(&name).await.err();
         assert_eq!(error, Some(SubscribeError::NameTooLong { len: 256 }));
         world.run_for(millis(10)).await;

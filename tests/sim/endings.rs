@@ -147,7 +147,7 @@ fn loss_that_never_ends_and_a_pause_excuse_nothing_and_fail_nothing() {
     assert!(plan.is_mild() && plan.disturbs_for_ever() && !plan.parts_for_ever());
     let scenario = Scenario {
         nodes: 7,
-        span: Duration::from_secs(60),
+        span: Duration::from_mins(1),
         faults: Faults::These(plan.clone()),
         ..Scenario::default()
     };

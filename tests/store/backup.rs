@@ -1,5 +1,6 @@
 //! Exports and imports (PROTOCOL.md §6.11).
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -95,13 +96,14 @@ fn an_export_has_the_writes_that_its_replica_has_missed_or_fails() {
         assert_eq!(documents_in(&export(&store).await, "k").len(), 200, "an export misses writes");
 
         let full = store.export(Cursor::new(&mut [0; 999][..])).await;
-        assert!(matches!(full, Err(ExportError::Io(_))), "{full:?}");
+        assert_matches!(full, Err(ExportError::Io(_)));
         deployment.split(&[0, 3], secs(60));
         deployment.up([3]).await;
         world.run_for(millis(100)).await;
         let (new, apart) = (deployment.store(3).export(sink()).await, store.export(sink()).await);
-        assert!(
-            matches!((&new, &apart), (Err(ExportError::NotReady), Err(ExportError::Read(_)))),
+        assert_matches!(
+            (&new, &apart),
+            (Err(ExportError::NotReady), Err(ExportError::Read(_))),
             "{new:?} {apart:?}"
         );
     });
@@ -123,7 +125,7 @@ fn an_export_names_the_failure_of_its_own_disk() {
         is_full.store(true, Relaxed);
         other.keyspace("k").expect("a name").put(1, "x", Quorum).await.expect("two disks work");
         let result = broken.export(sink()).await;
-        assert!(matches!(result, Err(ExportError::Read(ReadError::Storage(_)))), "{result:?}");
+        assert_matches!(result, Err(ExportError::Read(ReadError::Storage(_))));
     });
 }
 
@@ -137,7 +139,7 @@ fn the_format_is_fixed_and_no_damage_passes() {
         let error =
             async |bytes: &[u8]| store.import(bytes, Local).await.expect_err("damage passes");
         for len in 0..whole.len() {
-            assert!(matches!(error(&whole[..len]).await, ImportError::Truncated), "{len}");
+            assert_matches!(error(&whole[..len]).await, ImportError::Truncated, "{len}");
         }
         for bit in 0..8 * whole.len() {
             let mut flipped = whole.clone();
@@ -153,7 +155,7 @@ fn the_format_is_fixed_and_no_damage_passes() {
             [&[0, 3][..], &[0, 1, 3], &[0, 2, 3], &[0, 2, 1, 3], &[0, 1, 1, 2, 3], &[0, 1, 2, 3, 0]]
         {
             let bytes = Vec::from_iter(order.iter().flat_map(|at| PARTS[*at]).copied());
-            assert!(matches!(error(&bytes).await, ImportError::Damaged(_)), "{order:?}");
+            assert_matches!(error(&bytes).await, ImportError::Damaged(_), "{order:?}");
         }
         assert_eq!(export(&store).await, whole, "no damaged document was written");
     });

@@ -1,5 +1,6 @@
 //! Wall clocks that jump, or are set back (PROTOCOL.md §6.2.5, §6.5.2).
 
+use std::assert_matches;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -35,7 +36,7 @@ async fn jump(world: &World, hosts: impl IntoIterator<Item = u32>) {
 
 async fn assert_refused(keyspace: &Keyspace, key: u64) {
     let refused = keyspace.put(key, "x", Local).await;
-    assert!(matches!(refused, Err(WriteError::Clock)), "{refused:?}");
+    assert_matches!(refused, Err(WriteError::Clock));
 }
 
 #[test]

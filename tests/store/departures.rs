@@ -1,6 +1,7 @@
 //! Replicas that leave or are forgotten, and the acknowledged writes that must outlast them
 //! (PROTOCOL.md §6.8.4 to §6.8.7).
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -140,7 +141,7 @@ fn forget_fails_if_the_majority_ends_before_the_removal() {
             store.forget(id(3)).await.expect("it is no voter");
         };
         let (result, _) = zip(store.forget(leaver), zip(crash, forget_removed)).await;
-        assert!(matches!(result, Err(ForgetError::Interrupted(_))), "{result:?}");
+        assert_matches!(result, Err(ForgetError::Interrupted(_)));
         deployment.up([1]).await;
         let is_removed = || deployment.state(0, 2) == Some(Removed);
         deployment.until(5 * MINUTE, "the removal goes on", is_removed).await;
@@ -158,7 +159,7 @@ fn forget_fails_if_the_replica_returns_before_the_removal() {
             deployment.up([2]).await;
         };
         let (result, ()) = zip(store.forget(leaver), restart).await;
-        assert!(matches!(result, Err(ForgetError::Live(_))), "{result:?}");
+        assert_matches!(result, Err(ForgetError::Live(_)));
         wait(&world, 3).await;
         deployment.ready(0..3).await;
         assert_eq!(found(&deployment, 0, 3_000, All).await, 3_000);
@@ -274,7 +275,7 @@ fn each_quorum_fails_while_a_site_is_stopped_by_leaves() {
             world.run_for(secs(10)).await;
             let (store, keyspace) = (deployment.store(0), deployment.keyspace(0));
             let refused = keyspace.put(1, "x", EachQuorum).await.expect_err("a site is stopped");
-            assert!(matches!(refused, WriteError::Select(_)), "{refused}");
+            assert_matches!(refused, WriteError::Select(_), "{refused}");
             keyspace.get(1, EachQuorum).await.expect_err("a site is stopped");
             for level in [LocalQuorum, Quorum, All] {
                 keyspace.put(1, "x", level).await.expect("this site is whole");

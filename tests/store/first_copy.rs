@@ -1,5 +1,7 @@
 //! Calls and local reads on a replica that is not ready yet (PROTOCOL.md §6.4.7).
 
+use std::assert_matches;
+
 use chinwag::Consistency::{All, None as Local, One, Quorum};
 use chinwag::extension::{ConditionExt, Grace};
 use chinwag::{Code, Node, Status, View, service};
@@ -199,7 +201,7 @@ fn without_a_quorum_a_new_replica_invents_no_answer() {
             assert!(error.to_string().contains("`Store::ready`"), "{error}");
             assert!((secs(5)..millis(5_100)).contains(&(world.now() - began)));
             let is_empty = keyspace.is_empty().await;
-            assert!(matches!(is_empty, Err(ReadError::NotCopied)), "{is_empty:?}");
+            assert_matches!(is_empty, Err(ReadError::NotCopied));
             keyspace.watch("").load().await.expect_err("it has no copy");
 
             let refused = has_last_key(&nodes[0]).await.expect_err("5 s have passed");

@@ -15,8 +15,8 @@ use tempfile::TempDir;
 const RELEASES: [&str; 3] = ["f4f2c7d", "f48584e1", "344bef83"];
 /// The releases whose replicas agree on a roster.
 const AGREEING: [&str; 4] = ["b9e977b3", "c5a69bc1", "bfe90230", "8102d770"];
-const PATIENCE: Duration = Duration::from_secs(60);
-const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+const PATIENCE: Duration = Duration::from_mins(1);
+const NEVER: Duration = Duration::from_hours(100 * 365 * 24);
 /// The flag of a replica that has left.
 const LEFT: u8 = 1;
 /// With [`LEFT`], the flag of a replica that is removed.

@@ -1,5 +1,6 @@
 //! Concurrent operations share a batch, but not their results (PROTOCOL.md §6.3.12).
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -159,17 +160,19 @@ fn an_exhausted_or_refused_write_fails_alone() {
         deployment.ready(0..2).await;
         let keyspace = deployment.keyspace(0);
         let written = join_all((0..4).map(|key| keyspace.put(key, "y", All))).await;
-        assert!(
-            matches!(written[..], [Ok(_), Ok(_), Err(WriteError::Exhausted), Ok(_)]),
+        assert_matches!(
+            written[..],
+            [Ok(_), Ok(_), Err(WriteError::Exhausted), Ok(_)],
             "{written:?}"
         );
         let written = join_all((4..8).map(|key| keyspace.put(key, "y", All))).await;
-        assert!(
-            matches!(written[..], [Ok(_), Ok(_), Err(WriteError::Replicas { .. }), Ok(_)]),
+        assert_matches!(
+            written[..],
+            [Ok(_), Ok(_), Err(WriteError::Replicas { .. }), Ok(_)],
             "{written:?}"
         );
         let read = join_all((4..8).map(|key| keyspace.get(key, All))).await;
-        assert!(matches!(read[..], [Ok(_), Ok(_), Err(ReadError::Replicas(_)), Ok(_)]), "{read:?}");
+        assert_matches!(read[..], [Ok(_), Ok(_), Err(ReadError::Replicas(_)), Ok(_)], "{read:?}");
     });
 }
 
@@ -179,7 +182,7 @@ fn an_unreadable_document_fails_only_its_reader() {
         let stores = Stores::start(&world, 2, |_: &Node| Hooked::<Damaged>::default(), quick).await;
         let keyspace = stores.at(0).expect("started").keyspace("k").expect("a name");
         let read = join_all((0..4).map(|key| keyspace.get(key, All))).await;
-        assert!(matches!(read[..], [Ok(_), Ok(_), Err(ReadError::Storage(_)), Ok(_)]), "{read:?}");
+        assert_matches!(read[..], [Ok(_), Ok(_), Err(ReadError::Storage(_)), Ok(_)], "{read:?}");
     });
 }
 

@@ -1,5 +1,6 @@
 //! Operations on a replica whose storage answers late, or not at all.
 
+use std::assert_matches;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -109,7 +110,7 @@ fn writes_end_at_their_timeout_and_do_not_pile_up() {
         let put = |(key, len): (u64, usize)| own.put(key, zeros.slice(..len), Consistency::Quorum);
         let puts = (0..).zip(lens).map(|it| error_of(&node, put(it)));
         for error in join_all(puts).await {
-            assert!(matches!(error, WriteError::Storage(_)), "{error}");
+            assert_matches!(error, WriteError::Storage(_), "{error}");
             assert_eq!(error.is_kept(), IsKept::Maybe);
         }
         let merges = storage.hooks.merges.load(SeqCst);
@@ -139,7 +140,7 @@ fn a_read_that_must_repair_the_local_replica_ends_at_its_timeout() {
         let hang = storage.hooks.writes.write().await;
         other.put("old", "2", Consistency::None).await.expect("written");
         let error = error_of(&node, own.get("old", Consistency::All)).await;
-        assert!(matches!(error, ReadError::Storage(_)), "{error}");
+        assert_matches!(error, ReadError::Storage(_), "{error}");
         drop(hang);
         world.run_for(millis(1)).await;
         assert_eq!(own.get("old", Consistency::All).await.expect("read"), Some("2".into()));

@@ -1,5 +1,6 @@
 //! Replicas that begin with an empty storage (PROTOCOL.md §6.4.6, §6.8.5).
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 
 use chinwag::Bytes;
@@ -157,7 +158,7 @@ fn an_emptied_replica_and_one_that_lags_are_no_quorum() {
             for level in [Quorum, LocalQuorum] {
                 let refused =
                     deployment.keyspace(host).get(1, level).await.expect_err("it is unsure");
-                assert!(matches!(refused, ReadError::Select(_)), "{refused}");
+                assert_matches!(refused, ReadError::Select(_), "{refused}");
             }
         }
         deployment.keyspace(1).put(2, "x", Quorum).await.expect_err("one of three voters is live");

@@ -1,5 +1,7 @@
 //! Replicas that together have more keyspaces than users may create (PROTOCOL.md §6.6).
 
+use std::assert_matches;
+
 use chinwag::Consistency::{All, None as Local, Quorum};
 use chinwag_sim::{World, check, secs};
 use chinwag_store::limits::KEYSPACES_MAX;
@@ -43,10 +45,7 @@ fn an_emptied_replica_copies_more_keyspaces_than_users_may_create() {
         deployment.until(secs(30), "the tombstones are purged", is_purged).await;
         for name in ["apples", "plums"] {
             let refused = keyspace(name).put(1, "x", Local).await;
-            assert!(
-                matches!(refused, Err(WriteError::Limit(LimitError::Keyspaces))),
-                "{refused:?}"
-            );
+            assert_matches!(refused, Err(WriteError::Limit(LimitError::Keyspaces)), "{refused:?}");
         }
     });
 }

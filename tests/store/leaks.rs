@@ -1,6 +1,7 @@
 //! A node with a store releases all its tasks, sockets, files and locks when it shuts down. The
 //! storage in these tests calls back into its node, as a user's storage may.
 
+use std::assert_matches;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -75,7 +76,7 @@ fn nothing_is_left_of_a_store_whose_node_was_shut_down() {
         world.shut_down(1).await;
         assert!(!lock.exists(), "the storage of node {} is still open", id(1));
         assert!(lock_of(&nodes[0]).exists());
-        assert!(matches!(kept.get(1, Consistency::None).await, Err(ReadError::Closed)));
+        assert_matches!(kept.get(1, Consistency::None).await, Err(ReadError::Closed));
         // The lock is free as soon as the shutdown returns.
         drop(Lock::take(&lock));
         world.run_for(secs(10)).await;
@@ -113,12 +114,9 @@ fn a_store_is_closed_and_opened_again() {
         first.clone().close().await;
         first.close().await;
         assert!(!folder.path().join(id(0).to_string()).exists(), "the storage is still open");
-        assert!(matches!(
-            keyspace.put(1, "closed", Consistency::One).await,
-            Err(WriteError::Closed)
-        ));
-        assert!(matches!(keyspace.get(1, Consistency::None).await, Err(ReadError::Closed)));
-        assert!(matches!(keyspace.keys(.., 1).await, Err(ReadError::Closed)));
+        assert_matches!(keyspace.put(1, "closed", Consistency::One).await, Err(WriteError::Closed));
+        assert_matches!(keyspace.get(1, Consistency::None).await, Err(ReadError::Closed));
+        assert_matches!(keyspace.keys(.., 1).await, Err(ReadError::Closed));
         let other = others[0].keyspace("k").expect("a name");
         other.put(2, "while it was closed", Consistency::Quorum).await.expect("two of three");
         let again = open(&nodes[0]).await;

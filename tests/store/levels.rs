@@ -1,6 +1,7 @@
 //! The replicas that each consistency level counts, and the fallback to other replicas when one
 //! fails or is slow (PROTOCOL.md §6.3.8 to §6.3.10).
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -34,7 +35,7 @@ fn a_replica_that_starts_again_alone_is_no_quorum() {
         let keyspace = stores.next(&world, 0).await.keyspace("k").expect("a name");
         for level in [Quorum, LocalQuorum, EachQuorum, All] {
             let refused = keyspace.put(1, "alone", level).await.expect_err("it is alone");
-            assert!(matches!(refused, WriteError::Select(_)), "{refused}");
+            assert_matches!(refused, WriteError::Select(_), "{refused}");
             assert_eq!(refused.is_kept(), IsKept::No);
             keyspace.get(1, level).await.expect_err("it is alone");
         }
@@ -264,7 +265,7 @@ fn who_left_and_came_back_counts_again() {
             world.run_for(millis(100)).await;
         }
         let refused = keyspace.put(3, "x", All).await.expect_err("one is away, and has not left");
-        assert!(matches!(refused, WriteError::Select(_)), "{refused}");
+        assert_matches!(refused, WriteError::Select(_), "{refused}");
     });
 }
 
@@ -345,7 +346,7 @@ fn who_was_forgotten_and_came_back_counts_again() {
             world.run_for(millis(100)).await;
         }
         let refused = keyspace.put(4, "x", All).await.expect_err("it is away");
-        assert!(matches!(refused, WriteError::Select(_)), "{refused}");
+        assert_matches!(refused, WriteError::Select(_), "{refused}");
     });
 }
 

@@ -1,5 +1,6 @@
 //! `Store::catch_up`, after which a listing has every `Quorum` write (PROTOCOL.md §6.11).
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -96,11 +97,11 @@ fn it_fails_without_a_majority_a_vote_or_a_store() {
 
         let store = deployment.store(0);
         let (new, apart) = join(deployment.store(3).catch_up(), store.catch_up()).await;
-        assert!(matches!(new, Err(ReadError::NotReady)), "{new:?}");
-        assert!(matches!(apart, Err(ReadError::Replicas(_) | ReadError::Select(_))), "{apart:?}");
+        assert_matches!(new, Err(ReadError::NotReady));
+        assert_matches!(apart, Err(ReadError::Replicas(_) | ReadError::Select(_)));
 
         store.clone().close().await;
-        assert!(matches!(store.catch_up().await, Err(ReadError::Closed)));
+        assert_matches!(store.catch_up().await, Err(ReadError::Closed));
     });
 }
 

@@ -3,6 +3,7 @@
 
 mod under_chaos;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -146,7 +147,7 @@ fn a_file_that_has_gone_back_is_noticed() {
         let stores = cluster(&world, &promises).await;
         let before = world.disk(0).read(FILE).expect("it is there");
         let again = RedbStorage::open_simulated(&world.disk(0), FILE);
-        assert!(matches!(again, Err(RedbError::InUse)), "{again:?}");
+        assert_matches!(again, Err(RedbError::InUse));
         write(&world, &stores, 0, &promises);
         world.run_for(secs(1)).await;
         world.shut_down(0).await;

@@ -1,5 +1,6 @@
 //! Purges while replicas die and are replaced (PROTOCOL.md §6.5, §6.10).
 
+use std::assert_matches;
 use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -46,7 +47,7 @@ fn gauges_show_that_purges_have_stopped() {
         deployment.down([2], End::Crash).await;
         deployment.sees(0, 1).await;
         assert!(!purges(&deployment, 0).await);
-        assert!(matches!(gauges(), [1, 14, 9] | [1, 15, 10]), "{:?}", gauges());
+        assert_matches!(gauges(), [1, 14, 9] | [1, 15, 10]);
         deployment.store(0).forget(id(2)).await.expect("it is dead");
         deployment.until(secs(5), "the gauges fall", || gauges() == [0; 3]).await;
     });
@@ -342,7 +343,7 @@ fn a_copying_replica_that_is_cut_off_stores_no_write_below_quorum() {
             deployment.ready([3]).await;
             let found = deployment.keyspace(0).get("later", All).await.expect("all are there");
             assert_eq!(found, None, "a deleted key returns");
-            assert!(matches!(written, Err(WriteError::Select(_))), "{written:?}");
+            assert_matches!(written, Err(WriteError::Select(_)));
         });
     }
 }

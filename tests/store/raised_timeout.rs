@@ -9,7 +9,7 @@ use chinwag_sim::{World, check, millis, secs};
 use chinwag_store::{Keyspace, RedbStorage, StoreExtension};
 
 const DEFAULT: Duration = Duration::from_secs(5);
-const RAISED: Duration = Duration::from_secs(60);
+const RAISED: Duration = Duration::from_mins(1);
 
 /// Starts three replicas. Returns their nodes, and a keyspace of each.
 async fn cluster(world: &World, timeout: Duration) -> (Vec<Node>, Vec<Keyspace>) {

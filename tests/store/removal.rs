@@ -1,5 +1,7 @@
 //! Replicas that leave, die and are forgotten (PROTOCOL.md §6.8.4, §6.8.6).
 
+use std::assert_matches;
+
 use chinwag::Consistency::{All, Quorum};
 use chinwag_sim::{check, secs};
 use chinwag_store::ReplicaState::{Away, Left, Ready, Removed};
@@ -20,7 +22,7 @@ fn the_last_replica_of_a_shutdown_is_no_quorum() {
         deployment.stop(1, End::Leave, None).await;
         world.run_for(secs(5)).await;
         let refused = keyspace.put(2, "alone", Quorum).await.expect_err("one of three");
-        assert!(matches!(refused, WriteError::Select(_)), "{refused}");
+        assert_matches!(refused, WriteError::Select(_), "{refused}");
         assert!(refused.to_string().contains("`Store::forget`"), "{refused}");
         assert_eq!(store.missing(), [id_of(0), id_of(1)]);
         assert!(store.roster().into_values().eq([Left, Left, Ready]));
@@ -137,9 +139,9 @@ fn a_forgotten_replica_counts_nowhere_until_it_is_back() {
         let deployment = Deployment::with_idle(&world, 3, 3, quick).await;
         let store = deployment.store(0);
         for host in [0, 1] {
-            assert!(matches!(store.forget(id_of(host)).await, Err(ForgetError::Live(_))));
+            assert_matches!(store.forget(id_of(host)).await, Err(ForgetError::Live(_)));
         }
-        assert!(matches!(store.forget(99).await, Err(ForgetError::Unknown(_))));
+        assert_matches!(store.forget(99).await, Err(ForgetError::Unknown(_)));
         deployment.stop(2, End::Crash, Some(secs(30))).await;
         deployment.sees(0, 1).await;
         assert_eq!(store.roster()[&id_of(2)], Away);
@@ -156,7 +158,7 @@ fn a_forgotten_replica_counts_nowhere_until_it_is_back() {
         deployment.sees(0, 1).await;
         assert_eq!(store.missing(), [id_of(2)]);
         store.clone().close().await;
-        assert!(matches!(store.forget(id_of(2)).await, Err(ForgetError::Closed)));
+        assert_matches!(store.forget(id_of(2)).await, Err(ForgetError::Closed));
     });
 }
 

@@ -1,5 +1,7 @@
 //! A real file that a program opens again just after it has dropped its node.
 
+use std::assert_matches;
+
 use chinwag_store::{Consistency, RedbError, RedbStorage, StoreExtension};
 use chinwag_tokio::Node;
 
@@ -29,6 +31,6 @@ async fn the_error_for_a_file_that_stays_open_names_shutdown() {
     let path = folder.path().join("store.redb");
     let _open = RedbStorage::open(&path).await.expect("a new file");
     let error = RedbStorage::open(&path).await.expect_err("it is open");
-    assert!(matches!(error, RedbError::InUse), "{error:?}");
+    assert_matches!(error, RedbError::InUse);
     assert!(error.to_string().contains("`Node::shutdown`"), "{error}");
 }

@@ -1,5 +1,7 @@
 //! Changes of the replicas after which `Quorum` must still hold (PROTOCOL.md §6.8).
 
+use std::assert_matches;
+
 use chinwag::Bytes;
 use chinwag::Consistency::{All, EachQuorum, LocalQuorum, None as Local, Quorum};
 use chinwag_sim::fault::{Fault, Quality};
@@ -355,7 +357,7 @@ fn retiring_waits_for_a_majority_and_can_be_given_up() {
         world.run_for(secs(10)).await;
         assert_eq!(deployment.state(1, 0), Some(Ready));
         store.retire().await.expect("both others are live");
-        assert!(matches!(store.retire().await, Err(RetireError::Closed)));
+        assert_matches!(store.retire().await, Err(RetireError::Closed));
         deployment.down([0], End::Crash).await;
         deployment.up([0]).await;
         deployment.ready([0]).await;

@@ -1,5 +1,7 @@
 //! The first moments of a replica: its first write, and its advice on settings and absent voters.
 
+use std::assert_matches;
+
 use chinwag::Consistency::{All, EachQuorum, LocalQuorum, Quorum};
 use chinwag_sim::{check, millis, secs};
 use chinwag_store::{StoreExtension, WriteError};
@@ -29,7 +31,7 @@ fn the_first_write_of_a_replica_that_needs_others_fails_after_one_timeout() {
         let keyspace = deployment.add(0).await.keyspace("k").expect("a name");
         let began = world.now();
         let refused = keyspace.put(1, "x", Quorum).await;
-        assert!(matches!(refused, Err(WriteError::Select(_))), "{refused:?}");
+        assert_matches!(refused, Err(WriteError::Select(_)));
         assert!(world.now() - began < millis(5_100));
     });
 }

@@ -1,6 +1,7 @@
 //! Scenario tests of the store.
 
 use crate::cluster::{Disks, Stores, contents, equal_within, id, open_disk, quick};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -384,6 +385,6 @@ fn a_clock_that_is_decades_behind_writes_nothing() {
         // The peers first answer the replica's previous run, so wait until it has asked again.
         world.run_for(secs(20)).await;
         let refused = store.keyspace("k").expect("a name").put(1, "lost", Local).await;
-        assert!(matches!(refused, Err(chinwag_store::WriteError::Clock)), "{refused:?}");
+        assert_matches!(refused, Err(chinwag_store::WriteError::Clock));
     });
 }

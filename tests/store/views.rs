@@ -1,5 +1,7 @@
 //! A stored view has the fingerprint of its type.
 
+use std::assert_matches;
+
 use chinwag::Consistency::Quorum;
 use chinwag::messages::{Described, Payload};
 use chinwag::{Bytes, View, message};
@@ -75,7 +77,7 @@ fn shipped() -> View<Order> {
 /// Asserts that the key `view` is refused as a `T`, and that the key `bare` is misread as one.
 async fn assert_only_bare_bytes_are_misread<T: Payload + Described>(orders: &Keyspace) {
     let refusal = orders.get_view::<T>("view", Quorum).await.expect_err("another type");
-    assert!(matches!(refusal, ReadError::Malformed(_)), "{refusal}");
+    assert_matches!(refusal, ReadError::Malformed(_), "{refusal}");
     assert!(refusal.to_string().contains("another layout"), "{refusal}");
     assert!(orders.get_view::<T>("bare", Quorum).await.expect("unchecked").is_some());
 }

@@ -1,5 +1,6 @@
 //! `Keyspace::watch` (PROTOCOL.md §6.3.11).
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use chinwag::Bytes;
@@ -59,7 +60,7 @@ fn a_watcher_gets_the_documents_and_then_the_changes_under_its_prefix() {
         assert_eq!(drain(&world, &mut watcher).await, ["a/2=missed"]);
 
         let (ended, ()) = zip(watcher.next(), deployment.store(0).close()).await;
-        assert!(matches!(ended, Err(ReadError::Closed)), "{ended:?}");
+        assert_matches!(ended, Err(ReadError::Closed));
     });
 }
 
@@ -107,7 +108,7 @@ fn a_watcher_learns_of_a_delete_that_was_purged_without_its_replica() {
         assert_eq!(deployment.store(2).stats().dropped, 1);
         assert_eq!(drain(&world, &mut watcher).await, ["-flag"]);
         deployment.down([2], End::Crash).await;
-        assert!(matches!(watcher.next().await, Err(ReadError::Closed)));
+        assert_matches!(watcher.next().await, Err(ReadError::Closed));
     });
 }
 

@@ -1,6 +1,7 @@
 //! Three nodes with every extension, on real files and sockets. The suites of the adapters include
 //! this file.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use futures_util::future::{FutureExt as _, join_all, try_join_all};
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 const VOTERS: [u64; 3] = [1, 2, 3];
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 
 /// Uses each part, restarts all nodes, and finds the data of the first run.
 pub(crate) fn work_across_a_restart(host: &impl Host) {
@@ -34,7 +35,7 @@ async fn live(runtime: Arc<dyn Runtime>, folder: &Path, run: u64) -> Result<()> 
     for id in VOTERS {
         let seeds = nodes.iter().map(|node| node.local_addr().to_string());
         let builder = Node::builder(id, SocketAddr::from(([127, 0, 0, 1], 0))).seeds(seeds);
-        let config = Config { pause_forgiven: Duration::from_secs(60), ..Config::lan() };
+        let config = Config { pause_forgiven: Duration::from_mins(1), ..Config::lan() };
         nodes.push(builder.config(config).start_on(runtime.clone()).await?);
     }
     let set_up = async |node| Arc::new(Parts::add(node, folder).await.expect("they start"));
@@ -75,7 +76,7 @@ async fn use_parts(node: &Node, parts: &[Arc<Parts>], run: u64) -> Result<()> {
 
     let mut numbers = reader.topics.subscribe::<u64>("numbers").await?;
     writer.topics.publish("numbers", &run).await?;
-    assert!(matches!(numbers.next().await, Some(Item::Message { body, .. }) if *body == run));
+    assert_matches!(numbers.next().await, Some(Item::Message { body, .. }) if *body == run);
     Ok(())
 }
 

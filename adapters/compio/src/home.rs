@@ -18,7 +18,7 @@ use chinwag::runtime::{BoxFuture, Timer};
 use compio::runtime::Runtime;
 
 /// The porter sleeps no longer than this at a time, so that every deadline fits the system's clock.
-const SLEEP_MAX: Duration = Duration::from_secs(86_400);
+const SLEEP_MAX: Duration = Duration::from_hours(24);
 
 /// A handle of the porter, which ends when the last clone is dropped.
 #[derive(Clone)]

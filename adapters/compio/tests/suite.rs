@@ -4,6 +4,7 @@
 #[path = "../../../tests/support/all_parts.rs"]
 mod all_parts;
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::{Arc, mpsc};
@@ -157,7 +158,7 @@ fn a_node_ends_with_its_runtime() {
 #[test]
 fn a_start_outside_of_a_runtime_says_so() {
     let started = poll_and_drop(Node::builder(1, ([127, 0, 0, 1], 0).into()).start());
-    assert!(matches!(started, std::task::Poll::Ready(Err(StartError::NoRuntime(_)))));
+    assert_matches!(started, std::task::Poll::Ready(Err(StartError::NoRuntime(_))));
 }
 
 #[test]

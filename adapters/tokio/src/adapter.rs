@@ -228,7 +228,7 @@ impl Timer for TokioTimer {
     }
 }
 
-const YEAR: Duration = Duration::from_secs(365 * 86_400);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 struct Udp(tokio::net::UdpSocket);
 

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 static HEAP: PeakAlloc = PeakAlloc;
 
 /// The limit of every wait in real time.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(5);
 
 /// The number of operations that [`each`] keeps in flight.
 const CLIENTS: usize = 64;

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 const WRITERS: u64 = 64;
 const SLOT_COUNTS: [u32; 3] = [8, 64, 1_024];
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const PUTS: &str = "puts at Quorum";
 const COMMITS: &str = "commits";
 

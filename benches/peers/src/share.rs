@@ -58,7 +58,7 @@ async fn until_all(nodes: &[ChitchatHandle], holds: impl Fn(&Chitchat) -> bool) 
     let began = Instant::now();
     for node in nodes {
         while !node.with_chitchat(|node| holds(node)).await {
-            assert!(began.elapsed() < Duration::from_secs(600), "chitchat converges");
+            assert!(began.elapsed() < Duration::from_mins(10), "chitchat converges");
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -74,7 +74,7 @@ fn config(node: u32) -> ChitchatConfig {
         listen_addr: addr(node),
         seed_nodes: (0..3).filter(|seed| *seed != node).map(|it| addr(it).to_string()).collect(),
         failure_detector_config: FailureDetectorConfig::default(),
-        marked_for_deletion_grace_period: Duration::from_secs(3_600),
+        marked_for_deletion_grace_period: Duration::from_hours(1),
         catchup_callback: None,
         extra_liveness_predicate: None,
         protocol_version: ProtocolVersion::V1,

@@ -46,7 +46,7 @@ impl Replicas for Datacake {
                 .await?;
             // datacake's test feature repairs every second. Use its production default of an hour.
             let extension = EventuallyConsistentStoreExtension::new(MemStore::default())
-                .with_repair_interval(Duration::from_secs(3_600));
+                .with_repair_interval(Duration::from_hours(1));
             let store = node.add_extension(extension).await.map_err(|error| error.to_string())?;
             nodes.push((node, store));
         }

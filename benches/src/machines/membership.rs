@@ -164,7 +164,7 @@ pub struct Builder {
 impl Builder {
     /// Creates a node that knows `size` members.
     pub fn new(size: u64) -> Self {
-        let hour = Duration::from_secs(3_600);
+        let hour = Duration::from_hours(1);
         // With these intervals, gossip is almost the only timer that fires.
         let quiet = Config {
             probe_interval: hour,

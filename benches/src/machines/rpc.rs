@@ -1,5 +1,6 @@
 //! Both ends of an RPC connection, which exchange bytes by copying in memory.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -76,11 +77,12 @@ impl Pair {
         pair.acceptor.carry_channels(2);
         pair.carry_out();
         pair.carry_back();
-        assert!(
-            matches!(pair.dialer.poll_event(), Some(Event::Connected(_))),
+        assert_matches!(
+            pair.dialer.poll_event(),
+            Some(Event::Connected(_)),
             "the hellos are accepted"
         );
-        assert!(matches!(pair.acceptor.poll_event(), Some(Event::Connected(_))), "on both sides");
+        assert_matches!(pair.acceptor.poll_event(), Some(Event::Connected(_)), "on both sides");
 
         let origin = pair.acceptor.origin().expect("the hello is accepted");
         pair.acceptor.name_record(Records::<()>::new(&Config::default(), 0).connect(origin));
@@ -95,7 +97,7 @@ impl Pair {
         let frame = self.out.slices().flatten().copied().collect::<Vec<u8>>();
         self.out.clear();
         receive(&mut self.acceptor, &mut self.acceptor_reads, &frame);
-        assert!(matches!(self.acceptor.poll_event(), Some(Event::OneWay { .. })), "it has come");
+        assert_matches!(self.acceptor.poll_event(), Some(Event::OneWay { .. }), "it has come");
         frame
     }
 
@@ -124,7 +126,7 @@ impl Pair {
         let upload = Request { shape: Shape::CLIENT_STREAMING, ..request(&body) };
         let call = self.dialer.request(NOW, upload).expect("a slot is free");
         self.carry_out();
-        assert!(matches!(self.acceptor.poll_event(), Some(Event::Request { .. })), "it has come");
+        assert_matches!(self.acceptor.poll_event(), Some(Event::Request { .. }), "it has come");
         StreamRef::Call(call)
     }
 

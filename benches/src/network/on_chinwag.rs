@@ -10,7 +10,7 @@ use chinwag_tokio::{Bytes, Code, Config, Node, Outgoing, Raw, Status, message, s
 use super::path::{Buffers, Ends};
 use super::{Arrivals, CHUNK_LEN, Case, Health, MEMBERS, ROUND_TRIP, percent_bad, small_call_time};
 
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy)]
 pub(crate) enum Traffic {

@@ -24,7 +24,7 @@ const CLIENT: u64 = 1;
 
 /// Every call has a deadline, as in a real program, so that its cost is measured. It is long enough
 /// never to expire on a busy host.
-const CALL_TIMEOUT: Duration = Duration::from_secs(600);
+const CALL_TIMEOUT: Duration = Duration::from_mins(10);
 
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -85,7 +85,7 @@ async fn start(
 
 pub(super) fn builder(id: u64) -> Builder<OnRuntime> {
     // The benchmark's load must not get a slow node declared dead.
-    let config = Config { pause_forgiven: Duration::from_secs(3_600), ..Config::lan() };
+    let config = Config { pause_forgiven: Duration::from_hours(1), ..Config::lan() };
     let builder = Node::builder(id, (Ipv4Addr::LOCALHOST, 0).into());
     builder.cluster("bench").config(config).call_timeout(CALL_TIMEOUT)
 }

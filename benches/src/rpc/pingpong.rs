@@ -88,5 +88,5 @@ macro_rules! pingpong {
 pingpong!(on_tokio, tokio, async {});
 // Every real program has a timer, and with one async-io splits its tree of timers in each poll.
 pingpong!(on_smol, smol, async {
-    smol::Timer::after(std::time::Duration::from_secs(3_600)).await;
+    smol::Timer::after(std::time::Duration::from_hours(1)).await;
 });

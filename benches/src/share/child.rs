@@ -4,6 +4,7 @@
 //! one, of two simulated nodes together.
 
 use std::alloc::System;
+use std::assert_matches;
 use std::sync::Mutex;
 
 use chinwag::Node;
@@ -47,7 +48,7 @@ pub fn main(allocator: &'static StatsAlloc<System>) {
             Kind::Entries => {
                 names.for_each(|key| writer.0.set(key, [7; 16]).expect("it fits"));
                 for _ in 0..count {
-                    assert!(matches!(changes.next().await, Some(Change::Set(_))));
+                    assert_matches!(changes.next().await, Some(Change::Set(_)));
                 }
             }
             Kind::Topics => {
@@ -58,7 +59,7 @@ pub fn main(allocator: &'static StatsAlloc<System>) {
                     writer.1.publish(topic, &7_u64).await.expect("it fits");
                 }
                 for subscription in &mut subscriptions {
-                    assert!(matches!(subscription.next().await, Some(Item::Message { .. })));
+                    assert_matches!(subscription.next().await, Some(Item::Message { .. }));
                 }
             }
         }

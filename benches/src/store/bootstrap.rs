@@ -50,7 +50,7 @@ async fn measure(keys: u64) -> Result<Cost, Fault> {
     let mut nodes: Vec<Node> = Vec::new();
     for id in 1..=3_u64 {
         // The benchmark's load must not get a slow node declared dead.
-        let config = Config { pause_forgiven: Duration::from_secs(3_600), ..Config::local() };
+        let config = Config { pause_forgiven: Duration::from_hours(1), ..Config::local() };
         let builder = Node::builder(id, (Ipv4Addr::LOCALHOST, 0).into()).cluster("bench");
         let seed = nodes.first().map(|first| first.local_addr().to_string());
         nodes.push(builder.config(config).seeds(seed).start().await?);

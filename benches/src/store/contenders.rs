@@ -22,7 +22,7 @@ impl Nodes {
     /// A node for each storage.
     async fn start<S: Storage>(storages: [S; 3]) -> Result<Self, Fault> {
         // The benchmark's load must not get a slow node declared dead.
-        let patience = std::time::Duration::from_secs(3_600);
+        let patience = std::time::Duration::from_hours(1);
         let config = || Config { pause_forgiven: patience, ..Config::local() };
         let mut nodes: Vec<(Node, Store)> = Vec::new();
         for (id, storage) in (1_u64..).zip(storages) {

@@ -6,6 +6,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -406,7 +407,7 @@ fn a_hello_without_the_required_flags_is_refused_as_too_old() {
         for side in [Side::Dialer, Side::Acceptor] {
             let mut end = End::new(side, 3);
             end.read(START, &hello);
-            assert!(matches!(end.machine.poll_event(), Some(Event::Closed(CloseReason::TooOld))));
+            assert_matches!(end.machine.poll_event(), Some(Event::Closed(CloseReason::TooOld)));
         }
     }
 }

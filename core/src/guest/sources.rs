@@ -10,7 +10,7 @@ use crate::id::NodeId;
 use crate::membership::{Cause, Member, Snapshot, State};
 
 /// The longest pause in the search for the larger side of a partition. Its members may be dead.
-const LARGER_SIDE_PAUSE_MAX: Duration = Duration::from_secs(60);
+const LARGER_SIDE_PAUSE_MAX: Duration = Duration::from_mins(1);
 
 /// How good a member is as a source, the best first (§5.15.7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

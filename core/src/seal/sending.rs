@@ -9,7 +9,7 @@ use super::{Cryptography, SALT_LEN, Salt};
 use crate::time::Now;
 
 /// The time after which outgoing datagrams get new random salts, and so new derived keys.
-const SALT_AGE_MAX: Duration = Duration::from_secs(600);
+const SALT_AGE_MAX: Duration = Duration::from_mins(10);
 
 /// The divergence of wall clock and monotonic clock at which new encryption salts are drawn. A host
 /// that was suspended or cloned thus gets derived keys of its own.

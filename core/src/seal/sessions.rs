@@ -20,7 +20,7 @@ pub(crate) const SESSIONS_MAX: usize = 8_192;
 
 /// The maximum age, by the local wall clock, of a datagram that starts a session. An older one
 /// counts as a possible replay, unless it is newer than the last one accepted from its sender.
-pub(crate) const STAMP_AGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const STAMP_AGE_MAX: Duration = Duration::from_mins(1);
 
 /// The AES key and base nonce of one session, derived from a keyring key and the session's salt.
 pub(super) struct Subkey<C: Cryptography> {

@@ -8,6 +8,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::cell::Cell;
 use core::time::Duration;
 
@@ -180,7 +181,7 @@ fn s2_6_a_datagram_is_for_one_node_of_one_cluster() {
     assert_eq!(open(&mut three, &datagram, 1), Err(Refusal::Forged), "another receiver");
     assert_eq!(open(&mut one, &datagram, 1), Err(Refusal::Forged), "back to its sender");
     let mut other = node_of("other", 2, 0, 0);
-    assert!(matches!(open(&mut other, &datagram, 1), Err(Refusal::UnknownKey(_))));
+    assert_matches!(open(&mut other, &datagram, 1), Err(Refusal::UnknownKey(_)));
     assert!(open(&mut two, &datagram, 1).is_ok());
     assert_eq!(open(&mut two, &payload(1, 1, 9), 1), Err(Refusal::Plain));
     assert_eq!(open(&mut two, &[], 1), Err(Refusal::Plain));

@@ -185,7 +185,7 @@ pub const LOOKUPS_MAX: usize = 32;
 pub(crate) const SEED_WARNING_MIN: Duration = Duration::from_secs(10);
 
 /// The maximum interval between two warnings that no seed has answered.
-pub(crate) const SEED_WARNING_MAX: Duration = Duration::from_secs(3_600);
+pub(crate) const SEED_WARNING_MAX: Duration = Duration::from_hours(1);
 
 /// The maximum number of seeds listed in a warning that no seed has answered. The others are only
 /// counted, so that the line stays readable.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chinwag_core::time::Instant;
 
 /// The minimum time between two warnings for the same reason.
-const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_mins(1);
 
 /// The maximum number of reasons that are rate-limited separately. Peers can create reasons, so all
 /// further ones share one limit.

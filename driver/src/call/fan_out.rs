@@ -117,7 +117,7 @@ use crate::serve::service::{Handler, Service};
 ///         node.add_service(Replica::default())?;
 ///         nodes.push(node);
 ///     }
-///     nodes[0].wait_for(|view| view.live() == 3, std::time::Duration::from_secs(60)).await?;
+///     nodes[0].wait_for(|view| view.live() == 3, std::time::Duration::from_mins(1)).await?;
 ///     Ok(write(&nodes[0], 1, 42).await?)
 /// }
 /// ```

@@ -105,7 +105,7 @@ impl Node {
     ///
     /// ```
     /// # async fn example(node: chinwag::Node) -> Result<(), chinwag::error::NotReady> {
-    /// node.ready(std::time::Duration::from_secs(60)).await?;
+    /// node.ready(std::time::Duration::from_mins(1)).await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -167,7 +167,7 @@ pub(crate) struct Refusals {
 
 /// The time for which a node considers itself revoked after a peer has refused its certificate as
 /// revoked. A node without connections dials more often than this.
-const REVOKED_FOR: Duration = Duration::from_secs(300);
+const REVOKED_FOR: Duration = Duration::from_mins(5);
 
 impl Refusals {
     pub(super) fn new(local: NodeId, runtime: Arc<dyn Runtime>) -> Self {

@@ -7,6 +7,7 @@ mod keyring;
 mod session;
 mod transition;
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -337,7 +338,7 @@ fn a_secret_is_64_digits_and_is_not_shown() {
     assert_eq!(format!("{secret:?}"), "Secret");
     let texts = ["", "correct horse", &"0".repeat(63), &"0".repeat(65), &"g".repeat(64)];
     for text in texts {
-        assert!(matches!(text.parse::<Secret>(), Err(SecretError::Format)), "{text:?}");
+        assert_matches!(text.parse::<Secret>(), Err(SecretError::Format), "{text:?}");
     }
     assert_ne!(Secret::generate().expect("random").bytes(), &[0; 32]);
 }
@@ -352,7 +353,7 @@ fn a_secret_that_others_can_read_is_refused() {
     let path = folder.join("cluster.key");
     let secret = Secret::generate().expect("random");
     secret.write_new(&path).expect("written");
-    assert!(matches!(secret.write_new(&path), Err(SecretError::File { .. })), "never over another");
+    assert_matches!(secret.write_new(&path), Err(SecretError::File { .. }), "never over another");
     assert_eq!(Secret::from_file(&path).expect("read").bytes(), secret.bytes());
     for (mode, is_taken) in [
         (0o600, true),

@@ -16,7 +16,7 @@ use crate::base::proof::Proof;
 use crate::base::sync::lock;
 
 /// The interval between checks for an expiring certificate or revocation list.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
+const REVIEW_INTERVAL: Duration = Duration::from_mins(1);
 
 const DAY: u64 = 86_400;
 

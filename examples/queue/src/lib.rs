@@ -139,7 +139,7 @@ impl Queue {
     }
 
     async fn offer(self: Arc<Self>, node: &Node) -> Result<Arc<Self>, Error> {
-        node.ready(Duration::from_secs(3_600)).await?;
+        node.ready(Duration::from_hours(1)).await?;
         node.add_service(self.clone())?;
         Ok(self)
     }

@@ -1,5 +1,6 @@
 //! The program `raft-kv`, as processes on real sockets.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -210,7 +211,7 @@ async fn a_restarted_node_is_unready_until_all_its_shards_have_loaded() {
             guest.runtime().sleep(Duration::from_millis(5)).await;
         }
     };
-    let status = guest.runtime().timeout(Duration::from_secs(120), first_ready).await;
+    let status = guest.runtime().timeout(Duration::from_mins(2), first_ready).await;
     let status = status.expect("it becomes ready");
     assert_eq!(status.parts.iter().filter(|it| it.version.1 > 0).count(), 4);
 }
@@ -254,5 +255,5 @@ fn a_full_disk_ends_the_process_although_its_other_shards_are_idle() {
         full.0.try_wait().expect("a child")
     });
     // If stderr is a file, that is full too, and printing the error panics.
-    assert!(matches!(ended.expect("it ends").code(), Some(1 | 101)));
+    assert_matches!(ended.expect("it ends").code(), Some(1 | 101));
 }

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::time::timeout;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
 pub(crate) const ANY_PORT: &str = "127.0.0.1:0";
 /// The path of the agent.
 pub(crate) const AGENT: &str = env!("CARGO_BIN_EXE_chinwag-agent");

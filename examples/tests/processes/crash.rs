@@ -6,6 +6,7 @@
 
 mod lanes;
 
+use std::assert_matches;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -117,7 +118,7 @@ async fn write_until(path: &Path, moment: Moment, held: &[u64; LANES]) -> Said {
     };
     let heard_all = timeout(patience, listen).await.is_ok();
     if !heard_all {
-        assert!(matches!(moment, Moment::After(_)), "it says nothing");
+        assert_matches!(moment, Moment::After(_), "it says nothing");
         child.start_kill().expect("it runs");
         while let Some(line) = stdout.next_line().await.expect("text") {
             said.hear(&line);

@@ -12,7 +12,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::service::{Administration, refused};
 
 /// The time that a change of the voters gets if its command has no deadline.
-const CHANGE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3_600);
+const CHANGE_TIMEOUT_DEFAULT: Duration = Duration::from_hours(1);
 
 /// The size of a backup's chunks, in bytes.
 const CHUNK_LEN: usize = 32 << 10;

@@ -76,7 +76,7 @@ mod tests {
         let node = node.start().await.expect("a free port");
         node.add_extension(Admin::Open).await.expect("it is new");
         node.add_service(Timed).expect("it is new");
-        let client = node.client::<Administration>(1).timeout(Duration::from_secs(3_600));
+        let client = node.client::<Administration>(1).timeout(Duration::from_hours(1));
         let answer = client.call(&ForgetReplica { id: 2 }).await.map(drop).expect_err("it fails");
         let seconds: u64 = answer.message.parse().expect("the store was asked");
         assert!((3_000..=3_600).contains(&seconds), "{seconds}");

@@ -10,7 +10,7 @@ pub const TERM_DEFAULT: Duration = Duration::from_secs(4);
 /// The allowed lengths of a term (the time for which a lease lasts). A round trip to a
 /// majority of the voters must take less than an eighth of the term.
 pub const TERM_RANGE: RangeInclusive<Duration> =
-    Duration::from_millis(100)..=Duration::from_secs(600);
+    Duration::from_millis(100)..=Duration::from_mins(10);
 
 /// The maximum number of voters. Every node calls each voter twice per term, and a lease holder
 /// eight times more.

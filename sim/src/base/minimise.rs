@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// The real time after which shrinking stops.
-pub(crate) const TIME_MAX: Duration = Duration::from_secs(60);
+pub(crate) const TIME_MAX: Duration = Duration::from_mins(1);
 /// The least time between two lines of progress.
 const LINE_EVERY: Duration = Duration::from_secs(5);
 

@@ -26,7 +26,7 @@ const NEIGHBOURS: u64 = 4;
 /// A run is abandoned after this multiple of the failing run's virtual time, plus [`SLACK`].
 /// Without one of its faults, a story can wait for that fault's effect for a virtual hour.
 const LONGER_MAX: u32 = 3;
-const SLACK: Duration = Duration::from_secs(60);
+const SLACK: Duration = Duration::from_mins(1);
 
 /// The result of shrinking a failing run.
 pub(super) struct Shrunk {

@@ -239,6 +239,8 @@ impl Token {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::base::choices::Seeded;
     use crate::fault::{Fault, Quality, Timed};
@@ -297,10 +299,8 @@ mod tests {
         }
         let left = kept.applied(timed.clone()).timed;
         assert!(left.until.since(left.at) <= SHORTEST && left.until > left.at, "{left:?}");
-        assert!(
-            matches!(left.fault, Fault::Link { quality, .. } if quality.loss <= 2_000),
-            "{left:?}"
-        );
+        assert_matches!(left.fault, Fault::Link { quality, .. } if quality.loss <= 2_000,
+            "{left:?}");
         assert_eq!(KeptFault::all_of(7).applied(timed.clone()), timed);
     }
 

@@ -8,7 +8,7 @@ use crate::base::host::HostId;
 use crate::base::time::SimTime;
 
 /// The longest time of one [`Chaos`], because all its faults are drawn at once.
-const TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
+const TIME_MAX: Duration = Duration::from_hours(24);
 
 /// Random faults for [`World::chaos`](crate::World::chaos): their time, kinds and hosts.
 ///

@@ -40,7 +40,7 @@ pub(crate) enum RegionsError {
 }
 
 /// The longest round trip. A cluster has no longer than this to form.
-const ROUND_TRIP_MAX: Duration = Duration::from_secs(60);
+const ROUND_TRIP_MAX: Duration = Duration::from_mins(1);
 
 impl Regions {
     pub(crate) fn new(

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::base::choices::{Seeded, Tape};
 use crate::fault::QUEUE_MAX;
@@ -165,7 +167,7 @@ fn a_half_open_stream_swallows_and_a_reset_one_loses_both_ways() {
     assert_eq!(later, silent, "it stays silent although the fault is over");
     let after =
         network.stream(&mut Tape::default(), SimTime::from_nanos(5) + HALF_OPEN_FOR, LINK, 10);
-    assert!(matches!(after, StreamFate::Arrives(_)), "another stream: {after:?}");
+    assert_matches!(after, StreamFate::Arrives(_), "another stream: {after:?}");
 
     let mut network = with(Quality { reset: 1_000_000, ..Quality::default() });
     assert!(!network.was_reset(HostId::new(0), HostId::new(1), SimTime::ZERO));

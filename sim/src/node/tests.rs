@@ -1,5 +1,6 @@
 //! Sockets, timers and hosts under faults, each on two hosts.
 
+use std::assert_matches;
 use std::future::poll_fn;
 use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
@@ -97,7 +98,7 @@ fn nobody_answers_across_a_partition() {
         engine.begin_fault(0, &cut());
         let error = engine.runtime(HostId::new(0)).connect(addr).await.err().expect("cut off");
         assert_eq!(error.kind(), ErrorKind::TimedOut);
-        assert!(engine.true_now() > Duration::from_secs(120));
+        assert!(engine.true_now() > Duration::from_mins(2));
         engine.end_fault(0, &cut());
         engine.runtime(HostId::new(0)).connect(addr).await.expect("the backlog has room");
     });
@@ -298,10 +299,10 @@ fn a_slow_reader_reads_all_in_the_end() {
         let bytes = vec![7; WINDOW];
         write(&mut *one, &bytes).await.expect("it fits");
         let more = [IoSlice::new(&bytes)];
-        assert!(matches!(
+        assert_matches!(
             poll_with(Waker::noop(), |cx| one.poll_write_vectored(cx, &more)),
             Poll::Pending
-        ));
+        );
         let begun = engine.true_now();
         assert_eq!(read_up_to(&mut *two, WINDOW).await.expect("all"), bytes);
         assert!(

@@ -1,5 +1,7 @@
 //! A key keeps its owner while that member serves any method (`docs/protocol.md` §5.5.10).
 
+use std::assert_matches;
+
 use chinwag::extension::blame_part;
 use chinwag::monitoring::Condition;
 use chinwag::{Incoming, Outgoing};
@@ -153,7 +155,7 @@ fn a_subscription_goes_where_the_other_calls_of_its_key_go() {
         assert_ne!(server, 2);
         disk.set_ready();
         let stays = world.run_for(secs(3)).map(|()| None);
-        assert!(matches!(or(call.next(), stays).await, Some(Err(_))));
+        assert_matches!(or(call.next(), stays).await, Some(Err(_)));
 
         // An outage of that method alone ends the subscription, and sends it nowhere else.
         bank.set_ready();
@@ -161,7 +163,7 @@ fn a_subscription_goes_where_the_other_calls_of_its_key_go() {
         assert_eq!(server, 2);
         bank.set_waiting("it is closed");
         let stays = world.run_for(secs(10)).map(|()| None);
-        assert!(matches!(or(call.next(), stays).await, Some(Err(_))));
+        assert_matches!(or(call.next(), stays).await, Some(Err(_)));
         assert_eq!(bank_servers(&client).await, [Err(Code::Unavailable); 3]);
     });
 }

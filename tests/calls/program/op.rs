@@ -120,7 +120,7 @@ pub(super) enum Timeout {
 
 impl Timeout {
     pub(super) const DEFAULT: Duration = Duration::from_secs(5);
-    pub(super) const LONG: Duration = Duration::from_secs(300);
+    pub(super) const LONG: Duration = Duration::from_mins(5);
 }
 
 /// What a caller asks for.

@@ -1,5 +1,6 @@
 //! Real files and processes.
 
+use std::assert_matches;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -163,7 +164,7 @@ fn an_older_release_cannot_take_a_file_that_was_just_migrated() {
     let (_folder, path) = folder_with(&golden::read(STORE));
     let _storage = block_on(RedbStorage::open(&path)).expect("it opens");
     let refused = redb::Database::open(&path).expect_err("it is held");
-    assert!(matches!(refused, redb::DatabaseError::DatabaseAlreadyOpen), "{refused}");
+    assert_matches!(refused, redb::DatabaseError::DatabaseAlreadyOpen, "{refused}");
 }
 
 /// A snapshot of a folder is often made of hard links.

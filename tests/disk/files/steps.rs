@@ -1,5 +1,6 @@
 //! A fault or another process at each step of a migration and of a creation, on simulated disks.
 
+use std::assert_matches;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -259,7 +260,7 @@ fn no_other_process_gets_the_file_at_any_step_of_its_migration_or_creation() {
                 // Before a creator has made its first file, there is nothing to lock.
                 if step.is_change() && !files(&rival).is_empty() {
                     let opened = RedbStorage::open_simulated(&rival, FILE);
-                    assert!(matches!(opened, Err(RedbError::InUse)), "before {step:?}: {opened:?}");
+                    assert_matches!(opened, Err(RedbError::InUse), "before {step:?}: {opened:?}");
                     counter.fetch_add(1, Relaxed);
                 }
                 Ok(())

@@ -149,7 +149,7 @@ impl Client {
             size,
             cost,
             shared_keys: None,
-            timeout: Duration::from_secs(3_600),
+            timeout: Duration::from_hours(1),
             drops_after: None,
         }
     }

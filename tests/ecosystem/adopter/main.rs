@@ -1,5 +1,6 @@
 //! chinwag beside a program's own rustls, and on the oldest versions that its manifests allow.
 
+use std::assert_matches;
 use std::error::Error;
 use std::panic::catch_unwind;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use chinwag::tokio::Node;
 use chinwag::{Secret, service};
 
 const GUIDE: &str = include_str!("../../../docs/troubleshooting.md");
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 #[test]
 fn the_guide_quotes_the_panic_of_two_providers_and_its_cure() {
@@ -65,7 +66,7 @@ async fn a_provider_without_ciphers_is_refused() -> Result<(), Box<dyn Error>> {
     provider.cipher_suites.clear();
     let builder = Node::builder(1, "127.0.0.1:0".parse()?).secret(Secret::from_bytes([1; 32]));
     let started = builder.crypto_provider(Arc::new(provider)).start().await;
-    assert!(matches!(started, Err(StartError::Security(_))));
+    assert_matches!(started, Err(StartError::Security(_)));
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use chinwag_tests::log::Log;
 use super::rig::{FATAL, KEYS, Rig, SLOTS, Size, empty, shards};
 use super::table::Table;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 async fn start(world: &World, size: Size, interval: Duration) -> (Rig, Table) {
     let table = Table::default();

@@ -16,7 +16,7 @@ use super::deployment::{Deployment, Host, Replicas};
 use super::rig::empty;
 use super::table::Table;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 type Counters = Deployment<Kept<u64>>;
 

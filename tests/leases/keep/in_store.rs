@@ -11,7 +11,7 @@ use chinwag_tests::cases::{case, check_cases};
 
 use super::rig::{Counts, KEYS, Rig, Shard, Size, empty, shards};
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 async fn start(world: &World, hosts: u32, interval: Duration) -> Rig {
     let rig = Rig::new(world, Size::with_store(hosts), move |parts| {

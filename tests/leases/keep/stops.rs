@@ -15,7 +15,7 @@ use super::programs::{in_store, in_table, shard_of};
 use super::rig::{Add, Shard, empty, shards};
 use super::table::Table;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 const ALL: [u32; 3] = [0, 1, 2];
 const NO_ERRORS: [&str; 0] = [];
 

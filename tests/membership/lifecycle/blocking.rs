@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use tokio::runtime::Runtime;
 use tokio::task::coop::{consume_budget, has_budget_remaining};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Starts a lone node, runs `set_up` on it, and then `work` in a task whose budget is spent.
 fn without_budget<T: Send + 'static>(set_up: impl AsyncFnOnce(&Node) -> T, work: fn(T)) {

@@ -1,5 +1,6 @@
 //! Work guards, and the order of the last acts of a leave.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ async fn leave_with_flush(world: World, stuck: Stuck) -> Duration {
     world.run_for(millis(100)).await;
     let took = time_of_leave(&world, &nodes[2]).await;
     world.shut_down(2).await;
-    assert!(matches!(flushes.try_next(), Some(Item::Message { body, .. }) if *body == 7));
+    assert_matches!(flushes.try_next(), Some(Item::Message { body, .. }) if *body == 7);
     let read = stayer.documents.get("last", Consistency::Quorum).await.expect("read");
     assert_eq!(read, Some("1".into()));
     took
@@ -122,6 +123,6 @@ fn a_work_guard_that_is_never_dropped_is_named_after_the_drain_timeout() {
         let _stuck = nodes[1].work_guard("stuck");
         assert_eq!(time_of_leave(&world, &nodes[1]).await.as_secs(), 30);
         let lines = warnings.of(2, "guards");
-        assert!(matches!(&lines[..], [it] if it.contains(r#"held: "stuck""#)), "{lines:?}");
+        assert_matches!(&lines[..], [it] if it.contains(r#"held: "stuck""#), "{lines:?}");
     });
 }

@@ -1,5 +1,6 @@
 //! Leases during a leave and under load.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
@@ -54,7 +55,7 @@ fn the_last_work_under_a_lease_still_publishes_and_writes() {
         };
         join(work, time_of_leave(&world, &nodes[3])).await;
         world.shut_down(3).await;
-        assert!(matches!(news.try_next(), Some(Item::Message { body, .. }) if *body == 7));
+        assert_matches!(news.try_next(), Some(Item::Message { body, .. }) if *body == 7);
         let read = stayer.documents.get("last", Consistency::Quorum).await.expect("read");
         assert_eq!(read, Some("1".into()));
     });

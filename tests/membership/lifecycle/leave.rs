@@ -1,5 +1,6 @@
 //! A node that leaves stays a working client until it is drained (`docs/protocol.md` §5.9.5).
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
@@ -49,7 +50,7 @@ fn an_open_handler_publishes() {
         let own = leaver.clone();
         in_last_handler(&world, &nodes[2], async move { Ok(own.publish("evict", &7_u64).await?) })
             .await;
-        assert!(matches!(evictions.try_next(), Some(Item::Message { body, .. }) if *body == 7));
+        assert_matches!(evictions.try_next(), Some(Item::Message { body, .. }) if *body == 7);
         assert!(evictions.try_next().is_none(), "there is no gap");
         assert!(leaver.publish("evict", &8_u64).await.is_err(), "the node has left");
     });
@@ -91,7 +92,7 @@ fn an_accepted_message_sends_one_to_its_own_node_which_writes_and_publishes() {
         forwarder.flush().await.expect("its handler has begun");
         assert!(time_of_leave(&world, &nodes[2]).await < secs(12));
         world.shut_down(2).await;
-        assert!(matches!(orders.try_next(), Some(Item::Message { body, .. }) if *body == 7));
+        assert_matches!(orders.try_next(), Some(Item::Message { body, .. }) if *body == 7);
         let read = stayer.documents.get("order", Consistency::Quorum).await.expect("read");
         assert_eq!(read, Some("1".into()));
     });
@@ -117,7 +118,7 @@ fn publications_that_are_queued_at_a_change_of_key_outlast_the_leave() {
             assert!(time_of_leave(&world, &nodes[1]).await < secs(1));
             for number in 0..10 {
                 let item = numbers.try_next();
-                assert!(matches!(item, Some(Item::Message { body, .. }) if *body == number));
+                assert_matches!(item, Some(Item::Message { body, .. }) if *body == number);
             }
         });
     }

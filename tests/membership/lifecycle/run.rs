@@ -1,5 +1,6 @@
 //! `Node::run`: readiness during the set-up, and the events that end a run.
 
+use std::assert_matches;
 use std::future::pending;
 
 use chinwag::error::RunError;
@@ -60,7 +61,7 @@ fn the_signal_an_error_a_fatal_failure_and_a_shutdown_each_end_the_set_up() {
         assert_eq!(failed.expect_err("it fails").to_string(), "disk has failed: it is gone");
 
         let running = nodes[3].run(endless(&nodes[3]), pending::<()>());
-        assert!(matches!(join(running, nodes[3].shutdown()).await.0, Err(RunError::Ended)));
+        assert_matches!(join(running, nodes[3].shutdown()).await.0, Err(RunError::Ended));
         assert!(nodes.iter().all(|node| node.health() == Health::Ended));
     });
 }

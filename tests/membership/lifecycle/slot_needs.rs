@@ -1,5 +1,7 @@
 //! Slots that need a condition of their node.
 
+use std::assert_matches;
+
 use chinwag::{Node, NodeRuntime};
 use chinwag_leases::{Leases, LeasesError};
 use chinwag_sim::{check, secs};
@@ -13,7 +15,7 @@ fn a_node_competes_while_its_condition_is_met_unless_it_has_withdrawn() {
                 let leases = node.add_extension(Leases::voters([1, 2, 3])).await?;
                 let slots = if is_election { leases.elect("a") } else { leases.spread("a", 1) }?;
                 let early = slots.clone().needs(["disk"]);
-                assert!(matches!(early, Err(LeasesError::UnknownCondition { .. })));
+                assert_matches!(early, Err(LeasesError::UnknownCondition { .. }));
                 let disk = node.condition("disk");
                 disk.set_ready();
                 let own = slots.clone().needs(["disk"])?;

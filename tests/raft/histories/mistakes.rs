@@ -1,5 +1,6 @@
 //! An operator's mistakes with backups and recoveries. Each begins in a group without faults.
 
+use std::assert_matches;
 use std::sync::atomic::Ordering::SeqCst;
 
 use chinwag::monitoring::Health;
@@ -65,7 +66,7 @@ impl Story {
         self.world.disk(host).write(BACKUP, bytes).expect("written");
         match self.recover_file(host, BACKUP).await {
             Ok(history) => assert!(self.is_whole(&history), "byte {at} has made it {history:?}"),
-            Err(error) => assert!(matches!(error, BackupError::BadSource { .. }), "{error}"),
+            Err(error) => assert_matches!(error, BackupError::BadSource { .. }, "{error}"),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Files with and without `Once`, and sessions across a recovery.
 
+use std::assert_matches;
+
 use chinwag::Node;
 use chinwag_openraft::{
     BackupError, Once, RedbLog, ReplicaError, Replicated, Settings, StateMachine,
@@ -71,7 +73,7 @@ fn a_file_without_the_wrapper_is_refused_and_kept() {
         map.stop().await;
         voter.assert_refused("log", wrapped, "written without `").await;
         let refused = voter.recover("backup", wrapped()).await;
-        assert!(matches!(refused, Err(BackupError::OtherKind { needs_once: false, .. })));
+        assert_matches!(refused, Err(BackupError::OtherKind { needs_once: false, .. }));
         let map = voter.start("log", Map::default()).await.expect("it has kept its marks");
         assert_eq!(map.read("a".into()).await.expect("read").as_deref(), Some("1"));
     });
@@ -99,7 +101,7 @@ fn a_file_with_the_wrapper_is_refused_and_kept() {
         counter.stop().await;
         voter.assert_refused("log", Map::default, "written with `").await;
         let refused = voter.recover("backup", Map::default()).await;
-        assert!(matches!(refused, Err(BackupError::OtherKind { needs_once: true, .. })));
+        assert_matches!(refused, Err(BackupError::OtherKind { needs_once: true, .. }));
         voter.recover("backup", wrapped()).await.expect("recovered");
         voter.assert_refused("recovered", Map::default, "written with `").await;
         for file in ["log", "recovered"] {

@@ -25,7 +25,7 @@ use crate::ledger::{Ledger, New};
 const REPLICA: &str = "RAFT_REPLICA";
 const LISTENS: &str = "listens on ";
 const WRITERS: u64 = 64;
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "slow"]

@@ -1,5 +1,6 @@
 //! One connection whose peer has shown a guest's certificate, and sends any frames.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -135,7 +136,7 @@ fn a_guest_moves_the_clock_by_at_most_half_of_the_drift() {
         guest.call();
         guest.send_to(&mut node);
 
-        assert!(matches!(node.events()[..], [Event::Request { .. }]));
+        assert_matches!(node.events()[..], [Event::Request { .. }]);
         assert_eq!(node.clock.last() > stamp, is_taken, "{ahead_millis} ms");
     }
 }

@@ -15,7 +15,7 @@ use chinwag_tokio::{Builder, Guest, Node, Tokio};
 
 use super::cluster::{CLUSTER, GUEST, Shop, ShopClient, TRUSTED, assert_denied};
 
-pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
+pub(crate) const GENEROUS: Duration = Duration::from_mins(1);
 
 pub(crate) fn builder(id: u64, certificates: Certificates) -> Builder<Tokio> {
     let config = Config { planes: Planes::StreamOnly, pause_forgiven: GENEROUS, ..Config::lan() };

@@ -1,5 +1,6 @@
 //! The oracles of the files and of the users, with supervised replicas under chaos.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -29,7 +30,7 @@ struct Records {
 /// Runs a replica and its users until the disk fails. Any other error of the file fails the test.
 async fn serve(world: World, node: Node, records: Arc<Records>) -> chaos::Failure {
     let storage = open(&world, &node, &records.promises).await.inspect_err(|error| {
-        assert!(matches!(error, RedbError::Io(_) | RedbError::Failed), "{error}");
+        assert_matches!(error, RedbError::Io(_) | RedbError::Failed, "{error}");
     })?;
     let storage = Arc::new(storage);
     let extension = StoreExtension::new(storage.clone()).timeout(secs(1));

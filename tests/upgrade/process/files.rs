@@ -138,7 +138,7 @@ async fn start(log: &Path) -> Outcome<(Node, Replicated<History>)> {
     let node = Node::builder(1, "127.0.0.1:0".parse()?).start().await?;
     let group =
         Replicated::start(&node, [1], RedbLog::open(log).await?, History::default()).await?;
-    Ok((node, group.timeout(Duration::from_secs(60))))
+    Ok((node, group.timeout(Duration::from_mins(1))))
 }
 
 /// The state machine of the golden logs, which lists its commands.

@@ -19,7 +19,7 @@ use chinwag_tokio::{Balanced, Code, Guest, Node, service};
 
 use crate::Outcome;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 const LATE_SERVER: u64 = 2;
 
 /// The number of calls in which a selector proposes every member.

@@ -39,7 +39,7 @@ use tokio::time::sleep;
 use crate::Outcome;
 
 /// The longest wait for anything. The host may be very busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// The time between two rounds of one kind of traffic.
 const PAUSE: Duration = Duration::from_millis(100);
 const KEYSPACE: &str = "rolling";

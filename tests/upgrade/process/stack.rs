@@ -12,7 +12,7 @@ use crate::Outcome;
 #[allow(unused_imports, reason = "only the release needs it")]
 use crate::Sender as _;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 
 /// More messages than may be unacknowledged at once.
 const COUNT: u64 = 40_000;

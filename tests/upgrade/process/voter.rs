@@ -27,7 +27,7 @@ use crate::Outcome;
 use crate::keys::{Add, Keys};
 
 /// The longest wait for anything. The host may be very busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const SNAPSHOT_EVERY: u64 = 32;
 /// The padding with which an entry exceeds a batch, in bytes.
 const LARGE_LEN: usize = 1 << 20;

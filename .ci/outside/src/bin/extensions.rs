@@ -50,7 +50,7 @@ async fn use_extensions(node: &Node, log: RedbLog, file: RedbStorage) -> Result<
     let slots = leases.spread("counters", 1)?;
     let interval = Duration::from_secs(1);
     let _counters = slots.keep_with_checkpoints(store.clone(), interval, async |_| Ok(0_u64))?;
-    node.ready(Duration::from_secs(120)).await?;
+    node.ready(Duration::from_mins(2)).await?;
 
     assert_eq!(sum.write(7).await?, 7);
 

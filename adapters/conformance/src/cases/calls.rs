@@ -1,5 +1,6 @@
 //! Calls between nodes, and of a node to itself.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -154,8 +155,9 @@ pub async fn pending_calls_end_when_the_peer_does(host: &dyn Host) {
         nodes[1].0.shutdown().await;
     };
     let status = zip(client.call(&Hang), ends).await.0.expect_err("nobody answers");
-    assert!(
-        matches!(status.code, Code::ConnectionLost | Code::PeerGone | Code::Unavailable),
+    assert_matches!(
+        status.code,
+        Code::ConnectionLost | Code::PeerGone | Code::Unavailable,
         "{status}"
     );
     nodes[1].1.dropped.reaches(1).await;

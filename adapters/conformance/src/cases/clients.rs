@@ -373,7 +373,7 @@ impl Relays {
             return Ok((trace.into_owned(), millis));
         }
         // The inherited deadline must override this timeout.
-        let client = cx.client::<Relays>(relay.to.to_native()).timeout(Duration::from_secs(3_600));
+        let client = cx.client::<Relays>(relay.to.to_native()).timeout(Duration::from_hours(1));
         let reply = client.call(&Relay { to: 0 }).await?;
         Ok((reply.0.as_str().to_owned(), reply.1.to_native()))
     }

@@ -1,6 +1,7 @@
 //! Interactions between features: propagated failures, deeply nested calls, services replaced
 //! during a stream, and exact limits.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -386,7 +387,7 @@ pub async fn what_a_lost_member_may_have_done_is_done_again_only_if_it_may(host:
         } else {
             let status = result.expect_err("nobody may do it again");
             assert!(status.may_have_run(), "{status}");
-            assert!(matches!(status.code, Code::ConnectionLost | Code::PeerGone), "{status}");
+            assert_matches!(status.code, Code::ConnectionLost | Code::PeerGone, "{status}");
             assert_eq!(at, [first]);
         }
     }

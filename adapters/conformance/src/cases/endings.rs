@@ -64,7 +64,7 @@ pub fn a_timer_yields_after_its_runtime_has_ended(make: MakeHost<'_>) {
     let mut was_ready = true;
     for poll in 0..12 {
         if poll % 3 == 0 {
-            timer.reset(runtime.now().mono + Duration::from_secs(3_600));
+            timer.reset(runtime.now().mono + Duration::from_hours(1));
         }
         let is_ready = poll_with(Waker::noop(), |cx| timer.poll_expired(cx)).is_ready();
         assert!(!(is_ready && was_ready), "the timer expires without a yield, at poll {poll}");

@@ -1,5 +1,6 @@
 //! Guests: programs that call members without joining (`docs/protocol.md` §5.15).
 
+use std::assert_matches;
 use std::time::Duration;
 
 use chinwag::error::ConnectError;
@@ -222,7 +223,7 @@ pub async fn a_guest_that_reaches_nobody_says_why(host: &dyn Host) {
     let nobody = Guest::builder(Vec::<String>::new()).connect_on(host.runtime()).await;
     assert!(nobody.expect_err("no seeds").to_string().contains("give it a seed"));
     let portless = Guest::builder(["somewhere"]).connect_on(host.runtime()).await;
-    assert!(matches!(portless.expect_err("which port?"), ConnectError::Start(_)));
+    assert_matches!(portless.expect_err("which port?"), ConnectError::Start(_));
 
     let nodes = cluster(host, 1).await;
     let addr = nodes[0].0.local_addr().to_string();

@@ -1,5 +1,6 @@
 //! Starting and stopping a node, and the release of its resources.
 
+use std::assert_matches;
 use std::io::{self, ErrorKind};
 use std::mem::DropGuard;
 use std::net::SocketAddr;
@@ -30,11 +31,9 @@ async fn a_node_takes_the_port_of_another(host: &dyn Host) -> io::Result<()> {
     assert_eq!(echo(&nodes[0].0, 2).await, Ok((1, 2)));
     let taken = builder_at(host, 3, addr).cluster("test").start_on(host.runtime()).await;
     let taken = taken.expect_err("in use");
-    assert!(
-        matches!(&taken, StartError::Bind { addr: at, error }
-            if *at == addr && error.kind() == ErrorKind::AddrInUse),
-        "{taken}"
-    );
+    assert_matches!(&taken, StartError::Bind { addr: at, error }
+            if *at == addr && error.kind() == ErrorKind::AddrInUse,
+        "{taken}");
     nodes[1].0.shutdown().await;
     assert!(
         nodes[1].0.downgrade().upgrade().is_none(),
@@ -189,7 +188,7 @@ pub async fn connections_are_limited_and_those_there_are_go_on(host: &dyn Host) 
     eventually(&*runtime, || one.stats().connections == 2).await;
     let mut refused = runtime.connect(one.local_addr()).await.expect("the system takes it");
     let heard = read(&mut *refused, &mut [0; 64]).await;
-    assert!(matches!(heard, Ok(0) | Err(_)), "closed without a word: {heard:?}");
+    assert_matches!(heard, Ok(0) | Err(_), "closed without a word: {heard:?}");
     eventually(&*runtime, || one.stats().connections_refused >= 1).await;
     assert_eq!(both_ways().await, (Ok((1, 2)), Ok((2, 1))), "those there are go on");
 
@@ -216,14 +215,14 @@ pub async fn connections_are_limited_and_those_there_are_go_on(host: &dyn Host) 
 pub async fn a_start_that_cannot_work_says_why(host: &dyn Host) {
     let anywhere: SocketAddr = ([0, 0, 0, 0], 0).into();
     let everywhere = Node::builder(1, anywhere).start_on(host.runtime()).await;
-    assert!(matches!(everywhere.expect_err("which address?"), StartError::NoAddress(_)));
+    assert_matches!(everywhere.expect_err("which address?"), StartError::NoAddress(_));
     let nameless = Node::builder(1, anywhere).advertise(host.addr());
     let nameless = nameless.start_on(host.runtime()).await;
-    assert!(matches!(nameless.expect_err("which cluster?"), StartError::NoClusterName(_)));
+    assert_matches!(nameless.expect_err("which cluster?"), StartError::NoClusterName(_));
     let named = || builder(host, 1).cluster("named");
     let portless = named().seeds(["no-such-host.invalid"]);
     let portless = portless.start_on(host.runtime()).await;
-    assert!(matches!(portless.expect_err("which port?"), StartError::Seed { .. }));
+    assert_matches!(portless.expect_err("which port?"), StartError::Seed { .. });
     let advertised = Node::builder(1, anywhere).advertise(host.addr()).cluster("named");
     let advertised = advertised.insecure().seeds(["no-such-host.invalid:1"]);
     let node = advertised
@@ -233,7 +232,7 @@ pub async fn a_start_that_cannot_work_says_why(host: &dyn Host) {
     assert_eq!(node.advertised_addr().port(), node.local_addr().port());
     let long = named().metadata_entry("key", &"x".repeat(1_000));
     let long = long.start_on(host.runtime()).await;
-    assert!(matches!(long.expect_err("too long"), StartError::Metadata(_)));
+    assert_matches!(long.expect_err("too long"), StartError::Metadata(_));
 }
 
 /// A host that counts live tasks.

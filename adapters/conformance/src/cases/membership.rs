@@ -1,5 +1,6 @@
 //! Cluster membership and its events.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -141,7 +142,7 @@ pub async fn an_event_comes_after_the_view_that_contains_it(host: &dyn Host) {
     sees(&node, 1).await;
     // The event is published after the view, under the same lock, so it may arrive slightly later.
     let joined = watch.next().await.expect("an event");
-    assert!(matches!(joined, Event::Joined(member) if member.id == peer.id()));
+    assert_matches!(joined, Event::Joined(member) if member.id == peer.id());
     node.shutdown().await;
     assert_eq!(node.wait_for(|_| false, PATIENCE).await.expect_err("ended"), WaitError::Closed);
 }
@@ -223,7 +224,7 @@ pub async fn an_extension_uses_the_node_like_anybody(host: &dyn Host) {
         node.set_metadata_entry(key, value).expect("there is room");
     }
     let too_long = node.set_metadata_entry("listen", &"x".repeat(1_000));
-    assert!(matches!(too_long, Err(MetadataError::TooLong { .. })), "{too_long:?}");
+    assert_matches!(too_long, Err(MetadataError::TooLong { .. }));
     node.remove_metadata_entry("one").expect("it is there");
     let is_updated = |view: &Snapshot| {
         let said = &view.get(1.into())?.metadata;

@@ -37,7 +37,7 @@ pub async fn a_timer_moves_between_threads(host: &dyn Host) {
     let runtime = host.runtime();
     let mut timer = runtime.timer();
     for starts_at_home in [true, false] {
-        timer.reset(runtime.now().mono + Duration::from_secs(3_600));
+        timer.reset(runtime.now().mono + Duration::from_hours(1));
         let deadline = runtime.now().mono + A_MOMENT;
         if starts_at_home {
             assert!(poll_and_drop(expired(&mut *timer)).is_pending());
@@ -50,7 +50,7 @@ pub async fn a_timer_moves_between_threads(host: &dyn Host) {
         }
         assert!(runtime.now().mono >= deadline);
     }
-    timer.reset(runtime.now().mono + Duration::from_secs(3_600));
+    timer.reset(runtime.now().mono + Duration::from_hours(1));
     assert!(poll_and_drop(expired(&mut *timer)).is_pending());
     on_another_thread(|| drop(timer));
 }

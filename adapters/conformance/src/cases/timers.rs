@@ -13,7 +13,7 @@ use crate::tools::{Tally, expired, poll_with, sleep_until, spawn};
 const SOON: Duration = Duration::from_millis(20);
 const LATER: Duration = Duration::from_millis(100);
 /// A delay longer than a case's time limit, so a timer that ignores a reset fails the case.
-const NEVER: Duration = Duration::from_secs(3_600);
+const NEVER: Duration = Duration::from_hours(1);
 
 /// A timer is pending before its deadline, and then ready at every poll until it is disarmed.
 pub async fn a_timer_fires_when_its_time_has_come_and_stays_so(host: &dyn Host) {

@@ -21,7 +21,7 @@ use crate::fault::{Fault, Shared, waker};
 use crate::sockets;
 
 /// How long a task starves the others. It exceeds the case's bound, but is finite.
-const STARVATION: Duration = Duration::from_secs(3_600);
+const STARVATION: Duration = Duration::from_hours(1);
 
 pub(crate) struct Broken {
     executor: Arc<Executor<'static>>,

@@ -1,5 +1,6 @@
 //! [`Dialer`]: a bare connection state machine on a socket, for a peer that misbehaves.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +59,7 @@ impl Dialer {
         );
         machine.carry_channels(id);
         let mut dialer = Self { stream, machine, receiver };
-        assert!(matches!(dialer.next(dialing).await, Event::Connected(_)));
+        assert_matches!(dialer.next(dialing).await, Event::Connected(_));
         dialer
     }
 

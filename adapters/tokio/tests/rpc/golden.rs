@@ -11,7 +11,7 @@ use chinwag_tokio::monitoring::Metric;
 use chinwag_tokio::{Config, Node, Raw, Secret};
 use tempfile::{NamedTempFile, TempDir, TempPath};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 fn golden(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/upgrade/golden").join(file)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chinwag_tokio::{Builder, Config, Node, Tokio, service};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 struct Door;
 

@@ -81,13 +81,13 @@ async fn errors_come_back_as_they_were_from_members_with_the_role() {
     ];
     front.add_service(Agent).expect("the first");
     for node in nodes.iter().chain([&front]) {
-        let all = node.wait_for(|view| view.live() == 4, Duration::from_secs(60)).await;
+        let all = node.wait_for(|view| view.live() == 4, Duration::from_mins(1)).await;
         all.expect("they meet");
     }
 
     // Connect to both shops first, because a balanced call skips a member whose dial is slow.
     for shop in [2, 3] {
-        let client = front.client::<Shop>(shop).timeout(Duration::from_secs(60));
+        let client = front.client::<Shop>(shop).timeout(Duration::from_mins(1));
         client.call(&Buy { articles: 0 }).await.expect("it is there");
     }
 
@@ -128,7 +128,7 @@ async fn errors_come_back_as_they_were_from_members_with_the_role() {
     let is_measured = |view: &chinwag_tokio::cluster::Snapshot| {
         view.members().iter().all(|member| member.rtt.is_some_and(|rtt| !rtt.is_zero()))
     };
-    front.wait_for(is_measured, Duration::from_secs(60)).await.expect("round trips");
+    front.wait_for(is_measured, Duration::from_mins(1)).await.expect("round trips");
     assert!(front.topology().data_center_rtt("").is_some());
     for node in nodes.iter().chain([&front]) {
         node.shutdown().await;

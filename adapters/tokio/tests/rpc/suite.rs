@@ -1,5 +1,6 @@
 //! The conformance suite on single- and multi-threaded tokio, and tests specific to tokio.
 
+use std::assert_matches;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -69,7 +70,7 @@ fn a_node_starts_on_the_runtime_it_is_started_in() {
     let mut outside = std::pin::pin!(start(1, Vec::new()));
     let started =
         outside.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
-    assert!(matches!(started, Poll::Ready(Err(StartError::NoRuntime(_)))));
+    assert_matches!(started, Poll::Ready(Err(StartError::NoRuntime(_))));
 }
 
 /// tokio's own metrics must show no live task after the nodes are dropped.

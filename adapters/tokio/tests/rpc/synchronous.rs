@@ -7,7 +7,7 @@ use chinwag_tokio::protocol::rpc;
 use chinwag_tokio::{Config, Guest, Node, Secret, service};
 use tokio::runtime::{Builder, Runtime};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 struct Door;
 

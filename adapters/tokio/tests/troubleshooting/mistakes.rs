@@ -14,7 +14,7 @@ use chinwag_tokio::{Builder, Code, Consistency, Node, Secret, Tokio, View, messa
 use crate::Lines;
 
 /// Far longer than anything here takes on a busy host.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_mins(1);
 
 fn addr(text: &str) -> SocketAddr {
     text.parse().expect("an address")

@@ -78,7 +78,7 @@ fn config(node: u32, version: ProtocolVersion) -> ChitchatConfig {
         listen_addr: addr(node),
         seed_nodes: seeds(node).iter().map(ToString::to_string).collect(),
         failure_detector_config: FailureDetectorConfig::default(),
-        marked_for_deletion_grace_period: Duration::from_secs(3_600),
+        marked_for_deletion_grace_period: Duration::from_hours(1),
         catchup_callback: None,
         extra_liveness_predicate: None,
         protocol_version: version,

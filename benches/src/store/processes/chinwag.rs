@@ -104,7 +104,7 @@ async fn open(
     file: Option<PathBuf>,
 ) -> Result<(Node, Store), Fault> {
     // The benchmark's load must not get a slow node declared dead.
-    let config = Config { pause_forgiven: Duration::from_secs(3_600), ..Config::local() };
+    let config = Config { pause_forgiven: Duration::from_hours(1), ..Config::local() };
     let builder = Node::builder(id, (Ipv4Addr::LOCALHOST, 0).into()).cluster("bench");
     let node = builder.config(config).seeds(seed).start().await?;
     let extension = match file {

@@ -86,7 +86,7 @@ const DEATHS_MIN: usize = 3;
 const DEATHS_SHARE: usize = 20;
 /// The minimum time between two `Unreachable` events about one run, which refuses connections but
 /// answers pings.
-const UNREACHABLE_QUIET: Duration = Duration::from_secs(600);
+const UNREACHABLE_QUIET: Duration = Duration::from_mins(10);
 
 /// The outcome of a dial that a [`Stack`](crate::stack::Stack) or
 /// [`poll_dial`](crate::membership::Membership::poll_dial) requested.

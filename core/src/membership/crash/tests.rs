@@ -3,6 +3,7 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use crate::id::Epoch;
 use crate::membership::tests::forge::{Forge, messages};
@@ -518,6 +519,6 @@ fn s4_11_a_dial_that_ends_after_the_leave_declares_no_death() {
         });
         net.run_for(secs(6));
         let last = net.hosts[0].events.last().map(|(_, event)| event);
-        assert!(matches!(last, Some(Event::LeaveCompleted { .. })), "{wait} ms: {last:?}");
+        assert_matches!(last, Some(Event::LeaveCompleted { .. }), "{wait} ms: {last:?}");
     }
 }

@@ -110,6 +110,8 @@ pub(crate) fn pass(cx: &mut Context<'_>) {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
     use crate::membership::tests::bench::Bench;
 
@@ -124,12 +126,12 @@ mod tests {
         let addresses = &mut Addresses::default();
         let awareness = Awareness::new(8);
         ask(&mut bench.at(0), addresses, awareness, &asker, 7, target, 100);
-        assert!(matches!(bench.out.next().unwrap().body, Body::Ping { seq: 1, .. }));
+        assert_matches!(bench.out.next().unwrap().body, Body::Ping { seq: 1, .. });
         pass(&mut bench.at(80));
-        assert!(matches!(bench.out.next().unwrap().body, Body::Nack { seq: 7, .. }));
+        assert_matches!(bench.out.next().unwrap().body, Body::Nack { seq: 7, .. });
         let ping = bench.pings.answer(&Speaker { run: target, ..asker }, 1, target).unwrap();
         let Purpose::Relay(relay) = ping.purpose else { panic!("{ping:?}") };
         acked(&mut bench.at(90), &relay, target, ping.ends);
-        assert!(matches!(bench.out.next().unwrap().body, Body::AckFor { seq: 7, .. }));
+        assert_matches!(bench.out.next().unwrap().body, Body::AckFor { seq: 7, .. });
     }
 }

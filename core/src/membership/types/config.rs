@@ -46,7 +46,7 @@ pub(crate) const BROADCASTS_KEPT_MAX: usize = 64;
 pub const CHECK_TRIES: u32 = 4;
 /// How far ahead of the wall clock the epoch in a dead or left claim about an unknown run may be
 /// (§4.9.10). It exceeds any realistic clock skew.
-pub(crate) const EPOCH_AHEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
+pub(crate) const EPOCH_AHEAD_MAX: Duration = Duration::from_hours(24);
 /// How many incarnations a claim from an unproven sender may be ahead of the record (§4.9.12). A
 /// node misses fewer refutations between two exchanges, and a forger needs 67 million datagrams to
 /// use up a run's incarnations.
@@ -58,7 +58,7 @@ pub(crate) const HEARSAY_MAX: usize = 1;
 /// was in flight at the refusal arrives within this time.
 pub(crate) const REFUSAL_WAIT_MIN: Duration = Duration::from_millis(20);
 /// The minimum time between two reports of the same conflict (§4.9.2).
-pub(crate) const CONFLICT_QUIET: Duration = Duration::from_secs(600);
+pub(crate) const CONFLICT_QUIET: Duration = Duration::from_mins(10);
 /// The maximum number of this node's own queued broadcasts: 256 KiB at the longest payload.
 pub const BROADCASTS_MAX: usize = 256;
 /// The maximum number of other nodes' broadcasts queued for relaying: the full queues of 16
@@ -264,7 +264,7 @@ impl Config {
             join_fanout: 3,
             reconnect_interval: Duration::from_secs(2),
             seed_interval: Duration::from_secs(15),
-            tombstone_lifetime: Duration::from_secs(24 * 3600),
+            tombstone_lifetime: Duration::from_hours(24),
             tombstones_max: 4_096,
             leave_acks: 3,
             leave_timeout: Duration::from_secs(5),
@@ -315,7 +315,7 @@ impl Config {
             pause_forgiven: Duration::from_secs(30),
             gossip_interval: Duration::from_millis(500),
             gossip_fanout: 4,
-            sync_interval: Duration::from_secs(60),
+            sync_interval: Duration::from_mins(1),
             sync_interval_min: Duration::from_secs(2),
             sync_timeout: Duration::from_secs(15),
             join_retry_min: Duration::from_secs(1),
@@ -399,7 +399,7 @@ impl Config {
         let rule = "must be at most half of probe_interval, for indirect probes take as long again";
         check(round <= self.probe_interval, "probe_timeout_max", rule)?;
 
-        let hour = Duration::from_secs(3_600);
+        let hour = Duration::from_hours(1);
         check(self.probe_interval <= hour, "probe_interval", "must be at most an hour")?;
         check(self.awareness_max <= 64, "awareness_max", "must be at most 64")?;
 

@@ -200,6 +200,7 @@ impl fmt::Debug for Metadata {
 mod tests {
     use super::*;
     use alloc::string::{String, ToString};
+    use core::assert_matches;
 
     #[test]
     fn a_map_keeps_its_pairs_sorted_and_replaces_values() {
@@ -222,7 +223,7 @@ mod tests {
         let long: String = "x".repeat(METADATA_LEN_MAX - 4);
         let full = Metadata::new().with("k", &long).unwrap();
         assert_eq!(full.as_bytes().len(), METADATA_LEN_MAX);
-        assert!(matches!(full.with("l", ""), Err(MetadataError::TooLong { .. })));
+        assert_matches!(full.with("l", ""), Err(MetadataError::TooLong { .. }));
         assert_eq!(Metadata::new().with("", "v"), Err(MetadataError::EmptyKey));
     }
 

@@ -25,7 +25,7 @@ use crate::time::{Instant, Now};
 impl Connection {
     /// The time without calls or gossip after which the dialler closes a connection. Anti-entropy
     /// contacts random members, so a node would otherwise end up connected to all of them.
-    pub const IDLE_MAX: Duration = Duration::from_secs(60);
+    pub const IDLE_MAX: Duration = Duration::from_mins(1);
 
     /// The same for a *retired* connection, to which the driver gives no new calls. It gives the
     /// peer time to notice.

@@ -1,5 +1,7 @@
 //! §5.16: background calls yield to the others of their connection.
 
+use core::assert_matches;
+
 use super::*;
 use crate::rpc::wire::frame::FLAG_BACKGROUND;
 
@@ -109,7 +111,7 @@ fn s5_16_3_background_messages_take_one_lane_and_leave_the_others() {
 
     assert_eq!(lanes(&in_background), [3, 3, 3]);
     // The third normal lane is kept for shorter messages.
-    assert!(matches!(lanes(&normal)[..], [0, 1, 0 | 1]), "{normal:?}");
+    assert_matches!(lanes(&normal)[..], [0, 1, 0 | 1], "{normal:?}");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! §5.4, §5.5, §5.6.
 
+use core::assert_matches;
+
 use super::*;
 use crate::rpc::wire::frame::NO_TIMEOUT;
 
@@ -65,7 +67,7 @@ fn s5_4_3_cancel_is_felt_and_nothing_is_sent_back() {
     assert!(pair.a.cancel(pair.now, call));
     assert!(!pair.a.cancel(pair.now, call));
     pair.pump();
-    assert!(matches!(&events(&mut pair.b)[..], [Event::Cancelled(id)] if *id == inbound));
+    assert_matches!(&events(&mut pair.b)[..], [Event::Cancelled(id)] if *id == inbound);
     assert_eq!(pair.b.respond(pair.now, inbound, Ok(Body::EMPTY)), Err(RespondError::Ended));
     assert_eq!(pair.b_to_a(), 0);
     assert!(events(&mut pair.a).is_empty());
@@ -158,7 +160,7 @@ fn s5_4_7_a_deadline_ends_the_call_at_both_ends() {
     pair.pass(MS);
     let at_a = status(&mut pair.a);
     assert!(at_a.code == Code::DeadlineExceeded && at_a.may_have_run() && !at_a.never_sent());
-    assert!(matches!(&events(&mut pair.b)[..], [Event::Cancelled(id)] if *id == inbound));
+    assert_matches!(&events(&mut pair.b)[..], [Event::Cancelled(id)] if *id == inbound);
     pair.pump();
     assert!(events(&mut pair.a).is_empty() && events(&mut pair.b).is_empty(), "§5.4.8: once");
     assert_eq!(pair.b.respond(pair.now, inbound, Ok(Body::EMPTY)), Err(RespondError::Ended));
@@ -177,8 +179,9 @@ fn s5_5_3_a_queued_request_whose_deadline_passes_may_still_run() {
     assert!(status.may_have_run() && !status.never_sent());
     pair.pump();
     let at_b = events(&mut pair.b);
-    assert!(
-        matches!(&at_b[..], [Event::Request { .. }, Event::Cancelled(_)]),
+    assert_matches!(
+        &at_b[..],
+        [Event::Request { .. }, Event::Cancelled(_)],
         "it does run: {at_b:?}"
     );
 }
@@ -189,7 +192,7 @@ fn deadlines_of_ended_calls_are_not_kept() {
     // This call has the earliest deadline, so the entries of cancelled calls never reach the front.
     pair.a.request(pair.now, within(MS, b"first")).expect("taken");
     for _ in 0..2_000 {
-        let call = pair.a.request(pair.now, within(Duration::from_secs(60), b"x")).expect("taken");
+        let call = pair.a.request(pair.now, within(Duration::from_mins(1), b"x")).expect("taken");
         assert!(pair.a.cancel(pair.now, call));
     }
     assert!(pair.a.deadlines.held() < 100, "{}", pair.a.deadlines.held());
@@ -200,7 +203,7 @@ fn deadlines_of_ended_calls_are_not_kept() {
 fn deadlines_of_answered_calls_are_not_kept() {
     let mut pair = Pair::connected();
     for _ in 0..200 {
-        pair.a.request(pair.now, within(Duration::from_secs(60), b"x")).expect("taken");
+        pair.a.request(pair.now, within(Duration::from_mins(1), b"x")).expect("taken");
         pair.pump();
         let id = inbound_ids(&events(&mut pair.b))[0];
         pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
@@ -330,6 +333,6 @@ fn events_are_not_taken_into_a_queue_that_still_has_some() {
     pair.pump();
     let mut queue = [Event::GoAway].into();
     pair.a.take_events(&mut queue);
-    assert!(matches!(queue.front(), Some(Event::GoAway)));
-    assert!(matches!(events(&mut pair.a)[..], [Event::Connected(_)]));
+    assert_matches!(queue.front(), Some(Event::GoAway));
+    assert_matches!(events(&mut pair.a)[..], [Event::Connected(_)]);
 }

@@ -1,5 +1,7 @@
 //! §5.5.4, §5.8, §5.9.
 
+use core::assert_matches;
+
 use super::*;
 use crate::rpc::wire::frame::NO_TIMEOUT;
 
@@ -17,10 +19,8 @@ fn s5_5_4_the_end_says_which_requests_had_left() {
         pair.a.handle_closed(pair.now);
         let all = events(&mut pair.a);
         let reason = if is_peer_gone { CloseReason::PeerGone } else { CloseReason::Lost };
-        assert!(
-            matches!(all.last(), Some(Event::Closed(why)) if *why == reason),
-            "§5.9.4: the last event"
-        );
+        assert_matches!(all.last(), Some(Event::Closed(why)) if *why == reason,
+            "§5.9.4: the last event");
         let ended = responses(all);
         assert_eq!(ended.len(), 2, "each call ended once");
         let status = |of| {
@@ -72,7 +72,7 @@ fn s5_8_1_silence_is_probed_and_then_ends_the_connection() {
         assert!(!pair.a.is_closed());
         pair.pass(MS);
         let all = events(&mut pair.a);
-        assert!(matches!(all.last(), Some(Event::Closed(CloseReason::KeepaliveTimeout))));
+        assert_matches!(all.last(), Some(Event::Closed(CloseReason::KeepaliveTimeout)));
         assert_eq!(responses(all).len(), usize::from(is_in_use));
     }
 }
@@ -141,10 +141,10 @@ fn s5_9_6_a_peer_that_is_shut_out_finishes_its_open_calls_and_begins_nothing() {
     pair.b.respond(pair.now, inbound, Ok(b"done".into())).expect("open");
     pair.pump();
     let all = events(&mut pair.a);
-    assert!(matches!(all.last(), Some(Event::Closed(CloseReason::Drained))), "§5.9.2");
+    assert_matches!(all.last(), Some(Event::Closed(CloseReason::Drained)), "§5.9.2");
     assert_eq!(responses(all), [(call, Ok("done".into()))]);
     let at_b = events(&mut pair.b);
-    assert!(matches!(at_b[..], [Event::GoAway, Event::Closed(CloseReason::Drained)]), "{at_b:?}");
+    assert_matches!(at_b[..], [Event::GoAway, Event::Closed(CloseReason::Drained)], "{at_b:?}");
     assert_eq!(pair.b.stats().gossip_dropped, 1);
 }
 
@@ -247,7 +247,7 @@ fn s5_9_3_a_drain_ends_in_time() {
     assert_eq!(pair.a.poll_timeout(), Some(pair.now.mono + 100 * MS));
     pair.pass(100 * MS);
     let all = events(&mut pair.a);
-    assert!(matches!(all.last(), Some(Event::Closed(CloseReason::DrainTimeout))));
+    assert_matches!(all.last(), Some(Event::Closed(CloseReason::DrainTimeout)));
     assert_eq!(responses(all)[0].0, call);
 }
 
@@ -293,5 +293,5 @@ fn s5_9_4_the_peers_calls_end_with_the_connection() {
     let id = inbound_ids(&events(&mut connection))[0];
     connection.handle_closed(start());
     assert_eq!(connection.respond(start(), id, Ok(Body::EMPTY)), Err(RespondError::Ended));
-    assert!(matches!(events(&mut connection)[..], [Event::Closed(CloseReason::Lost)]));
+    assert_matches!(events(&mut connection)[..], [Event::Closed(CloseReason::Lost)]);
 }

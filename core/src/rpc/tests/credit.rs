@@ -1,5 +1,7 @@
 //! §5.12, §5.7.7: credit, and the bounds on the memory that a peer can occupy.
 
+use core::assert_matches;
+
 use super::halves::{Half, WINDOW, data, first, fragment, grant};
 use super::*;
 use crate::rpc::connection::Phase;
@@ -73,7 +75,7 @@ fn s5_12_6_chunks_without_credit_end_the_connection() {
         let mut heard = Vec::new();
         for at in 0..WINDOW / charge {
             heard = half.hear(&frame);
-            assert!(matches!(heard[..], [Event::Chunk { .. }]), "{what} {at}");
+            assert_matches!(heard[..], [Event::Chunk { .. }], "{what} {at}");
         }
         heard.extend(half.hear(&frame));
         assert!(ends(&heard), "{what}");
@@ -349,7 +351,7 @@ fn s5_12_2_the_wait_for_room_begins_with_the_peers_hello() {
     pair.pump();
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
     pair.pass(Config::default().room_wait_max - MS);
-    assert!(matches!(events(&mut pair.a)[..], [Event::Connected(_)]));
+    assert_matches!(events(&mut pair.a)[..], [Event::Connected(_)]);
     pair.pass(MS);
     assert_eq!(status(&mut pair.a).code, Code::Overloaded);
 }
@@ -580,9 +582,7 @@ fn s5_7_4_a_stream_may_always_have_one_chunk_waiting() {
     pair.pump();
     assert!(pair.a.number_of(waits).is_some());
     let emitted = events(&mut pair.a);
-    assert!(
-        matches!(emitted[..], [Event::Sendable(a), Event::Sendable(b)] if [a, b] == [one, other])
-    );
+    assert_matches!(emitted[..], [Event::Sendable(a), Event::Sendable(b)] if [a, b] == [one, other]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! §5.3.5, §5.10: attachments, fragments, and the order of sending.
 
+use core::assert_matches;
+
 use super::halves::{Half, data, first, fragment};
 use super::*;
 use crate::rpc::wire::frame::{FLAG_ABORT, FLAG_END, FLAG_MORE, NO_TIMEOUT};
@@ -160,8 +162,9 @@ fn s5_10_2_lanes_misused_end_the_connection() {
     for (what, bytes) in cases {
         let mut half = Half::open(false, Shape::BIDIRECTIONAL);
         let heard = half.hear(&[&other[..], &bytes].concat());
-        assert!(
-            matches!(heard.last(), Some(Event::Closed(CloseReason::Protocol(_)))),
+        assert_matches!(
+            heard.last(),
+            Some(Event::Closed(CloseReason::Protocol(_))),
             "{what}: {heard:?}"
         );
     }
@@ -498,7 +501,7 @@ fn s5_10_8_a_cancel_drops_what_waits_on_both_sides() {
     let (ours, ..) = pair.open(Shape::BIDIRECTIONAL);
     pair.a.send(pair.now, ours, bytes(200_000, 0).into(), &[]).expect("credit");
     pair.pump();
-    assert!(matches!(events(&mut pair.b)[..], [Event::Chunk { .. }]));
+    assert_matches!(events(&mut pair.b)[..], [Event::Chunk { .. }]);
 }
 
 /// §5.7.3: a header and an abort cost their sender nothing, so they must cost their reader little.

@@ -1,5 +1,7 @@
 //! §5.2, §5.3: frames, extensions, and the same events however the stream is split.
 
+use core::assert_matches;
+
 use super::*;
 use crate::rpc::wire::frame::{FLAG_ESSENTIAL, FLAG_NEVER_RAN, NO_TIMEOUT, headers_len};
 
@@ -151,7 +153,7 @@ fn s5_2_3_unknown_kinds_are_skipped_and_essential_ones_end_the_connection() {
 
     let essential = FrameHeader { flags: FLAG_ESSENTIAL, ..FrameHeader::new(Kind::Unknown(30), 3) };
     deliver(&mut old, start(), &frame(essential, &[], &[]), usize::MAX);
-    assert!(matches!(closed(&mut old), Some(CloseReason::Protocol(_))));
+    assert_matches!(closed(&mut old), Some(CloseReason::Protocol(_)));
 }
 
 #[test]
@@ -171,9 +173,9 @@ fn s5_2_3_unknown_flags_and_unexpected_parts_are_ignored() {
         &frame(FrameHeader::new(Kind::Cancel, 1), &[3; 9], &[4; 33]),
         usize::MAX,
     );
-    assert!(matches!(events(&mut old)[..], [Event::Request { .. }, Event::Cancelled(_)]));
+    assert_matches!(events(&mut old)[..], [Event::Request { .. }, Event::Cancelled(_)]);
     let answers = parse(&drain(&mut old, start()));
-    assert!(matches!(&answers[..], [(pong, ..)] if pong.kind == Kind::Pong && pong.call == 6));
+    assert_matches!(&answers[..], [(pong, ..)] if pong.kind == Kind::Pong && pong.call == 6);
 }
 
 #[test]
@@ -223,7 +225,7 @@ fn s5_2_5_bad_definitions_end_the_connection() {
     for (case, bytes) in bad.iter().enumerate() {
         let mut connection = beside_a_hand_written_peer(Config::default());
         deliver(&mut connection, start(), bytes, usize::MAX);
-        assert!(matches!(closed(&mut connection), Some(CloseReason::Protocol(_))), "case {case}");
+        assert_matches!(closed(&mut connection), Some(CloseReason::Protocol(_)), "case {case}");
     }
     let mut connection = beside_a_hand_written_peer(Config { methods_max: 2, ..Config::default() });
     deliver(&mut connection, start(), &intern(1, "a", "b"), usize::MAX);
@@ -315,7 +317,7 @@ fn s5_3_3_bad_header_blocks_end_the_connection() {
             let mut connection = beside_a_hand_written_peer(Config::default());
             let bytes = frame(FrameHeader::new(Kind::OneWay, 0), &ext, &vec![0; body_len]);
             deliver(&mut connection, start(), &bytes, usize::MAX);
-            assert!(matches!(closed(&mut connection), Some(CloseReason::Protocol(_))));
+            assert_matches!(closed(&mut connection), Some(CloseReason::Protocol(_)));
         }
     }
 }
@@ -361,7 +363,7 @@ fn every_truncation_and_every_bit_flip_is_survived() {
         deliver(&mut b, start(), bytes, usize::MAX);
         b.handle_closed(start());
         let all = events(&mut b);
-        assert!(matches!(all.last(), Some(Event::Closed(_))), "{what} {at}");
+        assert_matches!(all.last(), Some(Event::Closed(_)), "{what} {at}");
         let mut ended: Vec<CallId> = responses(all).iter().map(|(call, _)| *call).collect();
         ended.sort_unstable();
         ended.dedup();

@@ -1,6 +1,8 @@
 //! §5.12.2, §5.12.5: queued calls begin as soon as capacity is freed, without any further input or
 //! timer.
 
+use core::assert_matches;
+
 use super::*;
 
 /// Returns a streaming request whose reserve is so large that only one fits in these tests.
@@ -23,7 +25,7 @@ fn s5_12_5_a_stream_begins_when_the_last_chunk_of_one_that_has_ended_is_taken() 
     pair.b.respond(pair.now, id, Ok(Body::EMPTY)).expect("open");
     pair.pump();
     let mut heard = events(&mut pair.a);
-    assert!(matches!(heard[..], [Event::Chunk { .. }, Event::Response { .. }]), "{heard:?}");
+    assert_matches!(heard[..], [Event::Chunk { .. }, Event::Response { .. }], "{heard:?}");
 
     pair.a.request(pair.now, stream(Shape::SERVER_STREAMING)).expect("taken");
     pair.pump();
@@ -135,7 +137,7 @@ fn s5_11_5_a_stream_that_gets_credit_waits_for_the_socket() {
     pair.b_to_a();
     assert!(events(&mut pair.a).is_empty(), "the socket is behind");
     pair.pump();
-    assert!(matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream));
+    assert_matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream);
 }
 
 /// A blocked sender is notified when its stream is finished. It would otherwise wait for ever.
@@ -145,5 +147,5 @@ fn s5_11_5_who_waits_to_send_hears_that_the_stream_is_finished() {
     let (stream, _) = fill(&mut pair);
     assert!(events(&mut pair.a).is_empty());
     pair.a.finish(pair.now, stream).expect("open");
-    assert!(matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream));
+    assert_matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream);
 }

@@ -1,5 +1,7 @@
 //! §5.11.3, §5.11.4: the state table of a stream's halves, cell by cell, at both ends.
 
+use core::assert_matches;
+
 use super::*;
 use crate::rpc::wire::frame::{
     FLAG_ABORT, FLAG_END, FLAG_FROM_CALLEE, FLAG_MORE, NO_TIMEOUT, lane_flags,
@@ -190,7 +192,7 @@ fn s5_11_4_after_an_arrival_the_half_is_open_again_and_after_an_abort_the_call_m
         half.hear(&fragment(0, 0, &[1; 100]));
         let more =
             [data(half.call, half.flag, b"x"), data(half.call, half.flag | FLAG_END, &[])].concat();
-        assert!(matches!(half.hear(&more)[..], [Event::Chunk { .. }, Event::Finished(_)]));
+        assert_matches!(half.hear(&more)[..], [Event::Chunk { .. }, Event::Finished(_)]);
         receiving("aborted", is_ours).peer_ends_call();
     }
 }
@@ -201,11 +203,11 @@ fn s5_11_4_a_chunk_of_a_unary_call_ends_the_connection() {
         for flags in [0, FLAG_END] {
             let mut half = Half::open(is_ours, Shape::UNARY);
             let heard = half.hear(&data(half.call, half.flag | flags, &[]));
-            assert!(matches!(heard.last(), Some(Event::Closed(CloseReason::Protocol(_)))));
+            assert_matches!(heard.last(), Some(Event::Closed(CloseReason::Protocol(_))));
         }
         let mut half = Half::open(is_ours, Shape::UNARY);
         let heard = half.hear(&grant(half.call, half.flag, 0, 1 << 30));
-        assert!(matches!(heard.last(), Some(Event::Closed(CloseReason::Protocol(_)))));
+        assert_matches!(heard.last(), Some(Event::Closed(CloseReason::Protocol(_))));
     }
 }
 
@@ -258,8 +260,9 @@ fn s5_11_3_none() {
         assert_eq!(half.end.send(start(), half.of, b"x".into(), &[]), Err(StreamError::Finished));
         assert_eq!(half.end.finish(start(), half.of), Err(StreamError::Finished));
         let heard = half.hear(&grant(half.call, half.flag, 0, 1 << 30));
-        assert!(
-            matches!(heard.last(), Some(Event::Closed(CloseReason::Protocol(_)))),
+        assert_matches!(
+            heard.last(),
+            Some(Event::Closed(CloseReason::Protocol(_))),
             "credit comes"
         );
     }
@@ -296,7 +299,7 @@ fn s5_11_3_held() {
     // Without an earlier `send`, the half opens without a `Sendable` event.
     let (mut end, of, _) = held();
     let (heard, sent) = leaves(&mut end);
-    assert!(matches!(heard[..], [Event::Connected(_)]), "{heard:?}");
+    assert_matches!(heard[..], [Event::Connected(_)], "{heard:?}");
     assert_eq!(sent, [(Kind::Request, false)]);
     assert_eq!(end.send(start(), of, b"x".into(), &[]), Ok(()));
 
@@ -306,10 +309,8 @@ fn s5_11_3_held() {
         assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Blocked));
     }
     let (heard, sent) = leaves(&mut end);
-    assert!(
-        matches!(heard[..], [Event::Connected(_), Event::Sendable(to)] if to == of),
-        "{heard:?}"
-    );
+    assert_matches!(heard[..], [Event::Connected(_), Event::Sendable(to)] if to == of,
+        "{heard:?}");
     assert_eq!(sent, [(Kind::Request, false)], "what was refused does not go");
 
     // After an early `finish`, one end frame follows the request.
@@ -318,7 +319,7 @@ fn s5_11_3_held() {
     assert_eq!(end.finish(start(), of), Err(StreamError::Finished));
     assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Finished));
     let (heard, sent) = leaves(&mut end);
-    assert!(matches!(heard[..], [Event::Connected(_)]), "{heard:?}");
+    assert_matches!(heard[..], [Event::Connected(_)], "{heard:?}");
     assert_eq!(sent, [(Kind::Request, false), (Kind::Data, true)]);
     assert_eq!(end.finish(start(), of), Err(StreamError::Finished));
 
@@ -327,10 +328,8 @@ fn s5_11_3_held() {
     assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Blocked));
     assert_eq!(end.finish(start(), of), Ok(()));
     let (heard, sent) = leaves(&mut end);
-    assert!(
-        matches!(heard[..], [Event::Connected(_), Event::Sendable(to)] if to == of),
-        "{heard:?}"
-    );
+    assert_matches!(heard[..], [Event::Connected(_), Event::Sendable(to)] if to == of,
+        "{heard:?}");
     assert_eq!(sent, [(Kind::Request, false), (Kind::Data, true)]);
 }
 
@@ -344,7 +343,7 @@ fn s5_11_3_held_credit_comes_and_the_call_ends() {
         }
         deliver(&mut end, start(), &grant(FIRST, FLAG_FROM_CALLEE, 0, 1 << 30), usize::MAX);
         let heard = events(&mut end);
-        assert!(matches!(heard[..], [Event::Response { .. }, Event::Closed(_)]), "{heard:?}");
+        assert_matches!(heard[..], [Event::Response { .. }, Event::Closed(_)], "{heard:?}");
         assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Ended));
     }
     // Credit directly after the hello is accepted, and doubles the window.
@@ -353,7 +352,7 @@ fn s5_11_3_held_credit_comes_and_the_call_ends() {
     let greeting = hello(2).encode(&Config::default(), 0);
     let credit = grant(FIRST, FLAG_FROM_CALLEE, 0, 2 * window);
     deliver(&mut end, start(), &[&greeting[..], &credit].concat(), usize::MAX);
-    assert!(matches!(events(&mut end)[..], [Event::Connected(_)]));
+    assert_matches!(events(&mut end)[..], [Event::Connected(_)]);
     let mut sent = 0u64;
     while end.send(start(), of, (&[0; 1_000]).into(), &[]).is_ok() {
         sent += 1;
@@ -367,7 +366,7 @@ fn s5_11_3_held_credit_comes_and_the_call_ends() {
     assert_eq!(end.send(start(), of, b"x".into(), &[]), Err(StreamError::Ended));
     assert_eq!(end.finish(start(), of), Err(StreamError::Ended));
     let (heard, sent) = leaves(&mut end);
-    assert!(matches!(heard[..], [Event::Connected(_)]), "and nobody is told to go on");
+    assert_matches!(heard[..], [Event::Connected(_)], "and nobody is told to go on");
     assert!(sent.is_empty(), "{sent:?}");
 }
 
@@ -389,7 +388,7 @@ fn s5_11_3_open() {
             "not enough for it"
         );
         let heard = half.hear(&grant(half.call, half.flag, 0, spent + 1_008 + 128));
-        assert!(matches!(heard[..], [Event::Sendable(of)] if of == half.of));
+        assert_matches!(heard[..], [Event::Sendable(of)] if of == half.of);
         let more = spent + 1_008 + 129;
         assert!(half.hear(&grant(half.call, half.flag, 0, more)).is_empty(), "reported once");
         assert_eq!(fill(&mut half), 1);
@@ -469,7 +468,7 @@ fn s5_11_1_a_deadline_ends_a_stream_at_both_ends_and_drops_what_is_queued() {
     }
     pair.pass(10 * MS);
     assert_eq!(status(&mut pair.a).code, Code::DeadlineExceeded);
-    assert!(matches!(events(&mut pair.b)[..], [Event::Cancelled(_)]));
+    assert_matches!(events(&mut pair.b)[..], [Event::Cancelled(_)]);
     pair.pump();
     assert!(events(&mut pair.a).is_empty() && events(&mut pair.b).is_empty());
     assert_eq!(pair.a.queued_len() + pair.b.queued_len(), 0);

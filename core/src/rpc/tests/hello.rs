@@ -1,5 +1,7 @@
 //! §5.1.
 
+use core::assert_matches;
+
 use super::*;
 use crate::rpc::wire::hello::{MAGIC, archive_format};
 
@@ -14,8 +16,9 @@ fn s5_1_1_both_greet_at_once_and_hold_the_rest_until_the_peer_has() {
     pair.pump();
 
     let at_b = events(&mut pair.b);
-    assert!(
-        matches!(&at_b[..], [Event::Connected(_), Event::Gossip(_), Event::Request { .. }]),
+    assert_matches!(
+        &at_b[..],
+        [Event::Connected(_), Event::Gossip(_), Event::Request { .. }],
         "{at_b:?}"
     );
     pair.b.respond(pair.now, inbound_ids(&at_b)[0], Ok(b"late".into())).expect("open");
@@ -203,7 +206,7 @@ fn s5_1_5_both_sides_name_the_mismatch() {
     );
     pair.pump();
     for side in [&mut pair.a, &mut pair.b] {
-        assert!(matches!(closed(side), Some(CloseReason::ForeignCluster { .. })));
+        assert_matches!(closed(side), Some(CloseReason::ForeignCluster { .. }));
         assert_eq!(side.poll_timeout(), None);
     }
 }

@@ -1,5 +1,7 @@
 //! A peer that sends arbitrary frames.
 
+use core::assert_matches;
+
 use super::halves::{Half, first, fragment};
 use super::*;
 use crate::rng::Rng;
@@ -82,14 +84,10 @@ fn s5_11_4_a_long_chunk_of_a_call_that_is_over_is_no_chunk_of_a_call_of_the_same
         }
         bytes.extend(fragment(0, 0, &vec![0; 50_000]));
         let heard = half.hear(&bytes);
-        assert!(
-            matches!(heard[..], [Event::Cancelled(_), Event::Request { .. }]),
-            "{}",
-            heard.len()
-        );
+        assert_matches!(heard[..], [Event::Cancelled(_), Event::Request { .. }], "{}", heard.len());
         if begins_again {
             let heard = half.hear(&fragment(1, 0, &[0; 32]));
-            assert!(matches!(heard[..], [Event::Chunk { .. }]), "{}", heard.len());
+            assert_matches!(heard[..], [Event::Chunk { .. }], "{}", heard.len());
             for event in heard {
                 if let Event::Chunk { held, .. } = event {
                     half.end.release(start(), held);

@@ -1,5 +1,7 @@
 //! §5.7.
 
+use core::assert_matches;
+
 use super::*;
 use crate::rpc::types::config::{GOSSIP_LEN_MAX, OWED_LEN_MAX, SKIP_LEN_MAX};
 use crate::rpc::wire::frame::NO_TIMEOUT;
@@ -56,7 +58,7 @@ fn s5_7_1_what_waited_for_the_hello_meets_the_peers_limits_then() {
     let waits = pair.a.request(pair.now, request(b"one too many")).expect("taken");
     let beyond = pair.a.request(pair.now, request(&[0; 20_000])).expect("taken");
     pair.pump();
-    assert!(matches!(events(&mut pair.a)[..], [Event::Connected(_)]));
+    assert_matches!(events(&mut pair.a)[..], [Event::Connected(_)]);
     let ids = inbound_ids(&events(&mut pair.b));
     assert_eq!((ids.len(), pair.a.number_of(waits)), (1, None), "it waits for room");
     pair.b.respond(pair.now, ids[0], Ok(Body::EMPTY)).expect("open");
@@ -151,7 +153,7 @@ fn s5_7_2_a_body_beyond_all_sense_ends_the_connection() {
             bytes[8] = kind;
             deliver(&mut connection, start(), &bytes, usize::MAX);
         }
-        assert!(matches!(closed(&mut connection), Some(CloseReason::Protocol(_))), "kind {kind}");
+        assert_matches!(closed(&mut connection), Some(CloseReason::Protocol(_)), "kind {kind}");
     }
 }
 
@@ -318,7 +320,7 @@ fn s5_7_6_a_driver_that_does_not_take_events_sheds_what_may_be_shed() {
     );
     let all = events(&mut connection);
     assert_eq!(all.len(), 17);
-    assert!(matches!(all.last(), Some(Event::Response { .. })), "a response always passes");
+    assert_matches!(all.last(), Some(Event::Response { .. }), "a response always passes");
     let stats = connection.stats();
     assert_eq!(stats.gossip_dropped + stats.one_way_dropped + stats.refused, 300 - 16);
     let answers = written_without_reports(&mut connection);
@@ -380,7 +382,7 @@ fn s5_11_5_a_stream_is_notified_of_room_that_a_call_leaves_which_is_over_before_
     pair.a.send(now, stream, (&[0; 9_000]).into(), &[]).expect("one may wait");
     assert_eq!(pair.a.send(now, stream, b"x".into(), &[]), Err(StreamError::Blocked));
     assert!(pair.a.cancel(now, call));
-    assert!(matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream));
+    assert_matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream);
     assert_eq!(pair.a.send(now, stream, b"x".into(), &[]), Ok(()));
 }
 

@@ -30,6 +30,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::ops::{Deref, DerefMut};
 use core::time::Duration;
 
@@ -156,8 +157,8 @@ impl Pair {
     pub(super) fn connected_with(a: Config, b: Config) -> Self {
         let mut pair = Self::with(a, b);
         pair.pump();
-        assert!(matches!(events(&mut pair.a)[..], [Event::Connected(_)]));
-        assert!(matches!(events(&mut pair.b)[..], [Event::Connected(_)]));
+        assert_matches!(events(&mut pair.a)[..], [Event::Connected(_)]);
+        assert_matches!(events(&mut pair.b)[..], [Event::Connected(_)]);
         pair.exchange_tokens();
         pair
     }
@@ -375,7 +376,7 @@ pub(super) fn beside_a_hand_written_peer(config: Config) -> End {
     let greeting = hello(2).encode(&Config::default(), 0);
     deliver(&mut connection, start(), &greeting, usize::MAX);
     deliver(&mut connection, start(), &intern(0, "echo", "say"), usize::MAX);
-    assert!(matches!(events(&mut connection)[..], [Event::Connected(_)]));
+    assert_matches!(events(&mut connection)[..], [Event::Connected(_)]);
     drain(&mut connection, start());
     connection
 }

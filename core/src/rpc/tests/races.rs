@@ -1,6 +1,8 @@
 //! Races: a cancel with its call's frames, reused call ids, a go-away with streams, and deadlines
 //! with credit.
 
+use core::assert_matches;
+
 use super::*;
 
 /// A new call reuses the only slot while the cancelled call's chunks and answer are in transit.
@@ -119,8 +121,8 @@ fn s5_9_1_streams_both_ways_outlive_a_go_away() {
         assert!(!pair.a.is_closed() && !pair.b.is_closed(), "one is still open");
         pair.a.respond(now, back, Ok(Body::EMPTY)).expect("open");
         pair.pump();
-        assert!(matches!(closed(&mut pair.a), Some(CloseReason::Drained)));
-        assert!(matches!(closed(&mut pair.b), Some(CloseReason::Drained)));
+        assert_matches!(closed(&mut pair.a), Some(CloseReason::Drained));
+        assert_matches!(closed(&mut pair.b), Some(CloseReason::Drained));
     }
 }
 

@@ -1,5 +1,7 @@
 //! §5.3.6: chunks, the end of a stream and a cancel carry the sender's clock.
 
+use core::assert_matches;
+
 use super::*;
 use crate::rpc::wire::frame::FLAG_END;
 
@@ -74,7 +76,7 @@ fn s5_3_6_an_end_or_a_cancel_is_handled_whatever_its_extension() {
 
             deliver(&mut pair.b, pair.now, &frame(header, extension, &[]), usize::MAX);
             let heard = events(&mut pair.b);
-            assert!(matches!(heard[..], [Event::Finished(_) | Event::Cancelled(_)]), "{name}");
+            assert_matches!(heard[..], [Event::Finished(_) | Event::Cancelled(_)], "{name}");
             assert_eq!(pair.b.stats().stamps_refused, 0, "{name}");
         }
     }

@@ -1,5 +1,7 @@
 //! §5.11: streams of every shape and every ending, and the state table, one test per cell.
 
+use core::assert_matches;
+
 use super::halves::{Half, grant};
 use super::*;
 use crate::rpc::wire::frame::FLAG_FROM_CALLEE;
@@ -40,7 +42,7 @@ fn s5_12_5_a_chunk_beyond_the_callers_message_limit_fails_at_its_sender() {
     assert_eq!(pair.a.send(now, ours, long[..].into(), &[]), Ok(()));
     pair.pump();
     for (end, len) in [(&mut pair.a, len_max), (&mut pair.b, long.len())] {
-        assert!(matches!(&events(end)[..], [Event::Chunk { body, .. }] if body.len() == len));
+        assert_matches!(&events(end)[..], [Event::Chunk { body, .. }] if body.len() == len);
     }
 }
 
@@ -109,10 +111,8 @@ fn s5_11_1_a_stream_opened_before_the_hello_waits_for_it() {
     assert_eq!(pair.a.send(pair.now, of, b"x".into(), &[]), Err(StreamError::Blocked));
     pair.pump();
     let at_a = events(&mut pair.a);
-    assert!(
-        matches!(&at_a[..], [Event::Connected(_), Event::Sendable(to)] if *to == of),
-        "once: {at_a:?}"
-    );
+    assert_matches!(&at_a[..], [Event::Connected(_), Event::Sendable(to)] if *to == of,
+        "once: {at_a:?}");
     assert_eq!(pair.a.send(pair.now, of, b"x".into(), &[]), Ok(()));
 
     let mut pair = Pair::new();
@@ -121,8 +121,9 @@ fn s5_11_1_a_stream_opened_before_the_hello_waits_for_it() {
     assert_eq!(pair.a.finish(pair.now, StreamRef::Call(call)), Err(StreamError::Finished));
     pair.pump();
     let at_b = events(&mut pair.b);
-    assert!(
-        matches!(&at_b[..], [Event::Connected(_), Event::Request { .. }, Event::Finished(_)]),
+    assert_matches!(
+        &at_b[..],
+        [Event::Connected(_), Event::Request { .. }, Event::Finished(_)],
         "kept for then: {at_b:?}"
     );
 }
@@ -163,18 +164,17 @@ fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
     pair.b.respond(now, id, Ok(Body::EMPTY)).expect("open");
     pair.pump();
     let at_a = events(&mut pair.a);
-    assert!(
-        matches!(at_a[..], [Event::Response { .. }, Event::Sendable(to)] if to == of[2]),
-        "once, and only it: {at_a:?}"
-    );
+    assert_matches!(at_a[..], [Event::Response { .. }, Event::Sendable(to)] if to == of[2],
+        "once, and only it: {at_a:?}");
     let id = inbound_ids(&events(&mut pair.b))[0];
     // Free a slot for the last stream. It was finished while it waited, so its end must follow its
     // request at once.
     pair.b.respond(now, id, Ok(Body::EMPTY)).expect("open");
     pair.pump();
     let at_b = events(&mut pair.b);
-    assert!(
-        matches!(at_b[..], [Event::Request { .. }, Event::Finished(_)]),
+    assert_matches!(
+        at_b[..],
+        [Event::Request { .. }, Event::Finished(_)],
         "kept for then: {at_b:?}"
     );
 }
@@ -198,7 +198,7 @@ fn s5_11_5_a_stream_is_notified_of_room_whoever_else_has_waited_for_it() {
     }
     assert!(events(&mut pair.a).is_empty());
     assert!(pair.a.cancel(now, large));
-    assert!(matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream));
+    assert_matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream);
 }
 
 #[test]
@@ -208,8 +208,9 @@ fn s5_11_3_credit_for_a_call_whose_request_has_not_begun_ends_the_connection() {
     let large = stranger.end.request(start(), request).expect("taken");
     let number = stranger.end.number_of(large).expect("it has a slot");
     let heard = stranger.hear(&grant(number, FLAG_FROM_CALLEE, 0, 1 << 30));
-    assert!(
-        matches!(heard.last(), Some(Event::Closed(CloseReason::Protocol(_)))),
+    assert_matches!(
+        heard.last(),
+        Some(Event::Closed(CloseReason::Protocol(_))),
         "credit comes: {heard:?}"
     );
 }

@@ -2,6 +2,7 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use bytes::Bytes;
 
@@ -123,7 +124,7 @@ fn held_requests_arrive_in_order_once_the_peer_reads_and_other_peers_do_not_wait
     set_stalled(&mut net, 0, false);
     assert!(net.run_until(secs(5), |net| net.hosts[1].requests.len() == 4));
     assert_eq!(bodies(&net)[1..], [b"1", b"2", b"3"]);
-    assert!(matches!(net.hosts[1].others[..], [Event::Chunk { .. }, Event::Finished(_)]));
+    assert_matches!(net.hosts[1].others[..], [Event::Chunk { .. }, Event::Finished(_)]);
     assert!(net.hosts[1].stack.router.inbox.holds_no_request());
 }
 

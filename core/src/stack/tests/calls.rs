@@ -1,6 +1,7 @@
 //! Calls between stacks, and the duties that keep their connections healthy.
 
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use super::net::{Net, Setup, id, request};
 use super::{millis, secs};
@@ -59,7 +60,7 @@ fn s5_4_3_a_cancel_reaches_the_handler_and_ends_the_call() {
     net.run_for(millis(10));
 
     let (inbound, _) = net.hosts[1].requests[0];
-    assert!(matches!(net.hosts[1].others[..], [Event::Cancelled(call)] if call == inbound));
+    assert_matches!(net.hosts[1].others[..], [Event::Cancelled(call)] if call == inbound);
     assert!(net.hosts[1].stack.respond(net.now, inbound, Ok(Body::EMPTY)).is_err());
     assert!(net.hosts[0].responses.is_empty());
 }
@@ -78,16 +79,14 @@ fn s5_12_8_a_stream_gets_its_credit_back() {
             blocked += 1;
             net.hosts[0].others.clear();
             assert!(net.run_until(secs(1), |net| !net.hosts[0].others.is_empty()));
-            assert!(
-                matches!(net.hosts[0].others[0], Event::Sendable(sendable) if sendable == call)
-            );
+            assert_matches!(net.hosts[0].others[0], Event::Sendable(sendable) if sendable == call);
         }
     }
     net.hosts[0].stack.finish(net.now, call).unwrap();
     net.run_for(secs(1));
 
     assert!(blocked > 1 && net.hosts[1].others.len() == CHUNKS + 1);
-    assert!(matches!(net.hosts[1].others[CHUNKS], Event::Finished(_)));
+    assert_matches!(net.hosts[1].others[CHUNKS], Event::Finished(_));
     net.answer(1);
     assert_eq!(net.response(0, call).unwrap(), "up");
 }

@@ -2,6 +2,7 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::time::Duration;
 
 use super::net::{Net, Setup, addr, id, request};
@@ -140,7 +141,7 @@ fn s5_1_6_a_peer_that_says_nothing_is_closed_and_delays_no_leave() {
     let silent = bench.greeted();
     bench.stack.leave(bench.now);
     let outputs = bench.wait(millis(500));
-    assert!(matches!(outputs[..], [.., Output::Close(id), Output::Exit] if id == silent.socket));
+    assert_matches!(outputs[..], [.., Output::Close(id), Output::Exit] if id == silent.socket);
     assert_eq!(bench.stack.handle_accepted(bench.now, addr(1)), Err(NoConnection::Closed));
 }
 
@@ -179,20 +180,20 @@ fn only_the_first_outcome_of_a_dial_counts() {
     assert!(bench.stack.unsent(socket).is_none(), "nothing is written during the dial");
     bench.stack.handle_dialed(bench.now, socket, Dialed::Connected);
     bench.stack.handle_dialed(bench.now, socket, Dialed::Refused);
-    assert!(matches!(bench.outputs()[..], [Output::Write(id)] if id == socket));
+    assert_matches!(bench.outputs()[..], [Output::Write(id)] if id == socket);
 }
 
 #[test]
 fn a_write_is_repeated_only_after_progress() {
     let mut bench = Bench::new();
     let socket = bench.accept("any").socket;
-    assert!(matches!(bench.outputs()[..], [Output::Write(_)]));
+    assert_matches!(bench.outputs()[..], [Output::Write(_)]);
     let len = bench.stack.unsent(socket).unwrap().len();
 
     bench.stack.handle_written(bench.now, socket, 0);
     assert!(bench.outputs().is_empty());
     bench.stack.handle_written(bench.now, socket, 1);
-    assert!(matches!(bench.outputs()[..], [Output::Write(_)]));
+    assert_matches!(bench.outputs()[..], [Output::Write(_)]);
     assert_eq!(bench.stack.unsent(socket).unwrap().len(), len - 1);
 }
 
@@ -206,7 +207,7 @@ fn s5_1_5_a_peer_of_another_cluster_gets_the_hello_before_the_close() {
 
     assert_eq!(closes(&bench.outputs(), peer.socket), 1);
     let reason = peer.connection.poll_event();
-    assert!(matches!(reason, Some(rpc::Event::Closed(rpc::CloseReason::ForeignCluster { .. }))));
+    assert_matches!(reason, Some(rpc::Event::Closed(rpc::CloseReason::ForeignCluster { .. })));
 }
 
 #[test]
@@ -224,7 +225,7 @@ fn s5_14_3_nothing_is_handled_before_the_id_is_verified_and_nothing_is_lost() {
         bench.stack.handle_end_of_stream(bench.now, peer.socket);
 
         let outputs = bench.outputs();
-        assert!(matches!(outputs[..], [Output::Verify(_, claimed)] if claimed == id(1)));
+        assert_matches!(outputs[..], [Output::Verify(_, claimed)] if claimed == id(1));
         assert_eq!(bench.stack.membership().stats().streams_in, 0);
 
         if let Some(is_genuine) = is_genuine {
@@ -336,5 +337,5 @@ fn a_datagram_waits_for_random_bytes_that_come_late() {
     let outputs: Vec<_> = core::iter::from_fn(|| stack.poll_output(now)).collect();
     assert!(outputs.iter().any(|output| matches!(output, Output::Random)), "{outputs:?}");
     stack.handle_random(now, &[3; 32]);
-    assert!(matches!(stack.poll_output(now), Some(Output::Datagram(..))));
+    assert_matches!(stack.poll_output(now), Some(Output::Datagram(..)));
 }

@@ -116,7 +116,7 @@ impl Net {
     /// Returns `count` nodes that know each other.
     pub(super) fn joined(seed: u64, count: usize, setup: Setup) -> Self {
         let mut net = Self::new(seed, count, setup);
-        assert!(net.run_until(Duration::from_secs(60), Self::has_converged), "seed {seed}");
+        assert!(net.run_until(Duration::from_mins(1), Self::has_converged), "seed {seed}");
         net.run_for(Duration::from_secs(1));
         net
     }
@@ -179,7 +179,7 @@ impl Net {
     /// Waits for the response to a call of `host`.
     pub(super) fn response(&mut self, host: usize, call: Call) -> Result<Bytes, Status> {
         let has_ended = |net: &Self| net.hosts[host].responses.contains_key(&call);
-        assert!(self.run_until(Duration::from_secs(60), has_ended), "{call:?} never ends");
+        assert!(self.run_until(Duration::from_mins(1), has_ended), "{call:?} never ends");
         self.hosts[host].responses[&call].clone()
     }
 

@@ -1,6 +1,7 @@
 //! One-way messages between stacks (`docs/protocol.md` §5.6).
 
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::ops::Range;
 
 use super::net::{Net, Setup, id, request};
@@ -256,7 +257,7 @@ fn s5_9_5_a_leaver_reports_the_messages_that_it_cannot_deliver_before_its_exit()
         }
 
         assert!(net.run_until(time_max, |net| net.hosts[0].has_exited));
-        assert!(matches!(losses(&net)[..], [(3, _)]));
-        assert!(matches!(result_of(&net, flush), Some(Err(_))));
+        assert_matches!(losses(&net)[..], [(3, _)]);
+        assert_matches!(result_of(&net, flush), Some(Err(_)));
     }
 }

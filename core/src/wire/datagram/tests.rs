@@ -3,6 +3,7 @@
 
 extern crate std;
 
+use core::assert_matches;
 use std::vec;
 use std::vec::Vec;
 
@@ -440,7 +441,7 @@ fn flipped_bits_and_cuts_never_panic() {
 fn runs_outside_47_bits_are_refused() {
     for kind in [2, 4, 16] {
         let mut bytes = concat(&[&[kind, 19], &[0; 4], &RUN_BYTES, &[0]]);
-        assert!(matches!(next(&mut Reader::new(&bytes)), Next::Message(_)), "kind {kind}");
+        assert_matches!(next(&mut Reader::new(&bytes)), Next::Message(_), "kind {kind}");
         bytes[2 + 4 + 13] = 0x80;
         assert_eq!(next(&mut Reader::new(&bytes)), Next::Malformed, "kind {kind}");
     }

@@ -1,6 +1,7 @@
 //! The types that `#[message]` takes, and what a received value can do.
 #![deny(warnings)]
 
+use std::assert_matches;
 use std::collections::{BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 use std::num::NonZeroU32;
@@ -256,7 +257,7 @@ fn a_public_enum_has_the_archive_of_a_private_one() {
     let private = PrivateShape::Group(vec![PrivateShape::Round { r: 5 }], 1);
     assert_eq!(shape.encode().expect("encoded"), private.encode().expect("encoded"));
     assert_eq!(TypeLayout::of::<Shape<u16>>().hash(), TypeLayout::of::<PrivateShape>().hash());
-    assert!(matches!(*received(&shape), ArchivedShape::Group(..)));
+    assert_matches!(*received(&shape), ArchivedShape::Group(..));
     assert_eq!(received(&shape).into_owned().expect("read"), shape);
     let _: Option<<Shape<u8> as rkyv::Archive>::Resolver> = None::<ShapeResolver<u8>>;
 }
@@ -347,5 +348,5 @@ struct Partly {
 fn a_deprecated_message_is_still_sent() {
     assert_eq!(received(&Retired { value: 1 }).value, 1);
     assert_eq!((received(&Aging(2)).0, received(&Partly { value: 3 }).value), (2, 3));
-    assert!(matches!(*received(&Changed::Old { value: 4 }), ArchivedChanged::Old { value: 4 }));
+    assert_matches!(*received(&Changed::Old { value: 4 }), ArchivedChanged::Old { value: 4 });
 }

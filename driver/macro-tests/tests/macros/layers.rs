@@ -34,7 +34,7 @@ impl Halver {
 #[tokio::test]
 async fn a_status_passes_through_the_layers() {
     let [one, two] = cluster().await;
-    let layers = ServiceBuilder::new().concurrency_limit(1).timeout(Duration::from_secs(60));
+    let layers = ServiceBuilder::new().concurrency_limit(1).timeout(Duration::from_mins(1));
     let halver = layers.service(one.client::<Halver>(2).into_tower::<Halve>());
     let status = async |number| {
         let error = halver.clone().oneshot(Halve(number)).await.expect_err("it fails");

@@ -28,12 +28,12 @@ async fn cluster<const N: usize>() -> [Node; N] {
         let seeds = nodes.iter().map(|node| node.local_addr().to_string());
         let builder = Node::builder(id, ([127, 0, 0, 1], 0).into()).cluster("test").seeds(seeds);
         let config =
-            chinwag_tokio::Config { pause_forgiven: Duration::from_secs(60), ..Default::default() };
-        let builder = builder.config(config).call_timeout(Duration::from_secs(60));
+            chinwag_tokio::Config { pause_forgiven: Duration::from_mins(1), ..Default::default() };
+        let builder = builder.config(config).call_timeout(Duration::from_mins(1));
         nodes.push(builder.start().await.expect("starts"));
     }
     for node in &nodes {
-        node.wait_for(|view| view.live() == N, Duration::from_secs(60)).await.expect("joined");
+        node.wait_for(|view| view.live() == N, Duration::from_mins(1)).await.expect("joined");
     }
     nodes.try_into().expect("as many as were asked for")
 }

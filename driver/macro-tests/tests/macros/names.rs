@@ -1,5 +1,7 @@
 //! The names in generated code clash with none of a program's.
 
+use std::assert_matches;
+
 use chinwag_tokio::{ByView as _, View, body, message};
 
 use crate::cluster;
@@ -139,7 +141,7 @@ fn types_and_fields_can_be_named_like_the_items_of_rkyvs_derives() {
     for filter in filters {
         assert_eq!(view_of(&filter).into_owned().expect("valid"), filter);
     }
-    assert!(matches!(*view_of(&Tag::Plain), ArchivedTag::Plain));
+    assert_matches!(*view_of(&Tag::Plain), ArchivedTag::Plain);
 }
 
 #[message(derive(Debug, PartialEq))]

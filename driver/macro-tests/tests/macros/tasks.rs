@@ -13,7 +13,7 @@ async fn anyhow_does_not_hide_that_the_leave_has_ended_a_wait_for_readiness() {
         node.condition("cache").set_waiting("it is empty");
         let own = node.clone();
         let task = async move {
-            let ready = own.ready(Duration::from_secs(600)).await;
+            let ready = own.ready(Duration::from_mins(10)).await;
             match context {
                 Some(context) => ready.context(context),
                 None => ready.map_err(anyhow::Error::from),

@@ -66,7 +66,7 @@ mod tests {
         let sender = std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("bound");
         sender.send_to(b"four", four(udp.local_addr())).expect("sent");
         udp.set_nonblocking(false).expect("it can block");
-        udp.set_read_timeout(Some(std::time::Duration::from_secs(60))).expect("a timeout");
+        udp.set_read_timeout(Some(std::time::Duration::from_mins(1))).expect("a timeout");
         assert_eq!(udp.recv(&mut [0; 8]).expect("it receives on IPv4"), 4);
     }
 }

@@ -4,6 +4,7 @@ mod duties;
 #[cfg(feature = "secure")]
 mod secure;
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -213,7 +214,7 @@ fn a_port_whose_udp_is_taken_is_tried_again() {
     let listen: SocketAddr = "10.0.0.1:0".parse().expect("an address");
     let start = Node::builder(1, listen).cluster("test").insecure().start_on(runtime.clone());
     let started = runtime.block_on(start);
-    assert!(matches!(started, Err(StartError::Bind { .. })), "not without end: {started:?}");
+    assert_matches!(started, Err(StartError::Bind { .. }), "not without end: {started:?}");
 }
 
 /// A node on a fake runtime that was started with these seeds.
@@ -373,7 +374,7 @@ fn of_several_deadlines_the_earliest_counts() {
 #[test]
 fn s5_9_5_a_leave_waits_so_long_for_a_silent_peer() {
     let runtime = Arc::<FakeRuntime>::default();
-    let rpc = rpc::Config { hello_timeout: Duration::from_secs(60), ..rpc::Config::default() };
+    let rpc = rpc::Config { hello_timeout: Duration::from_mins(1), ..rpc::Config::default() };
     let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");
     let start = Node::builder(1, listen).cluster("test").insecure().rpc(rpc);
     let node = runtime.block_on(start.start_on(runtime.clone())).expect("it starts");

@@ -1,5 +1,6 @@
 //! Which certificates each end accepts, and the errors for a node's own unusable certificate.
 
+use std::assert_matches;
 use std::fs;
 use std::future::Future;
 use std::path::PathBuf;
@@ -212,7 +213,7 @@ fn s5_14_2_every_list_of_an_issuer_counts() {
         let careful = authority.careful(1);
         assert!(!is_revoked(&careful, &authority.security(2)));
         fs::write(authority.path("revoked.pem"), lists.concat()).expect("written");
-        assert!(matches!(careful.reload_certificates(), Ok(true)));
+        assert_matches!(careful.reload_certificates(), Ok(true));
         let revoked = [2, 3, 4].map(|id| is_revoked(&careful, &authority.security(id)));
         assert_eq!(revoked, [true, true, false]);
     }
@@ -351,7 +352,7 @@ fn s5_14_4_a_certificate_that_cannot_be_used_is_refused_at_the_start() {
     let wanted = Wanted { certificates, ..Wanted::default() };
     let id = NodeId::new(1);
     let started = Security::new(wanted, runtime, "demo", id, Timestamp::default());
-    assert!(matches!(started, Err(Fault::Certificates(CertificateFault::NoSecret))));
+    assert_matches!(started, Err(Fault::Certificates(CertificateFault::NoSecret)));
 }
 
 #[test]
@@ -369,17 +370,17 @@ fn s5_14_4_files_are_read_again_and_what_is_not_good_changes_nothing() {
     authority.issue_to(1);
     let new_key = fs::read(authority.path("1.key")).expect("read");
     fs::write(authority.path("1.key"), key).expect("written");
-    assert!(matches!(one.reload_certificates(), Err(CertificateFault::OtherKey)));
+    assert_matches!(one.reload_certificates(), Err(CertificateFault::OtherKey));
     assert!(let_in());
     fs::write(authority.path("1.key"), new_key).expect("written");
-    assert!(matches!(one.reload_certificates(), Ok(true)));
-    assert!(matches!(one.reload_certificates(), Ok(false)), "nothing has changed since");
+    assert_matches!(one.reload_certificates(), Ok(true));
+    assert_matches!(one.reload_certificates(), Ok(false), "nothing has changed since");
     assert!(let_in());
     authority.revoke(&[2], 2_100);
     assert!(let_in(), "it has not been read yet");
-    assert!(matches!(one.reload_certificates(), Ok(true)));
+    assert_matches!(one.reload_certificates(), Ok(true));
     assert!(!let_in());
-    assert!(matches!(security(1).reload_certificates(), Ok(false)), "it has none");
+    assert_matches!(security(1).reload_certificates(), Ok(false), "it has none");
 }
 
 /// The ClientHello shows whether the dialler uses a certificate, even if it arrives in pieces.
@@ -408,7 +409,7 @@ fn s5_14_5_a_transitional_node_takes_certificates_and_secrets_until_certificates
     assert!(send(&mut connect(&security(9), &one), b"hello").is_ok());
     one.remove(new).expect("not in use");
     assert!(send(&mut connect(&security(9), &one), b"hello").is_err());
-    assert!(matches!(one.reload_certificates(), Ok(false)));
+    assert_matches!(one.reload_certificates(), Ok(false));
     assert!(send(&mut connect(&old, &one), b"hello").is_ok(), "reading them again ends nothing");
     one.require_certificates();
     assert!(send(&mut connect(&old, &one), b"hello").is_err());
@@ -430,7 +431,7 @@ fn a_stranger_that_does_not_encrypt_is_counted_where_certificates_are_transition
     let mut far = lock(&runtime.dialed).pop().expect("it was dialled");
     let hello = [IoSlice::new(b"\xc7hinwag\n0000000000000000")];
     assert!(far.poll_write_vectored(cx, &hello).is_ready());
-    assert!(matches!(dial.as_mut().poll(cx), Poll::Ready(Err(_))));
+    assert_matches!(dial.as_mut().poll(cx), Poll::Ready(Err(_)));
     assert_eq!(one.handshakes_refused(), 1);
 }
 
@@ -489,7 +490,7 @@ fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
 
 #[test]
 fn s5_14_8_a_peer_is_not_trusted_once_its_certificate_expires() {
-    let year = std::time::Duration::from_secs(365 * 86_400);
+    let year = std::time::Duration::from_hours(365 * 24);
     let authority = Authority::new("one");
     authority.issue_to(1);
     let uris = &["spiffe://example.org/demo/2"];

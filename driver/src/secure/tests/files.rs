@@ -1,6 +1,7 @@
 //! File formats of secrets and certificates, and the messages for unusable files and expiring
 //! certificates.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 
@@ -13,7 +14,7 @@ use super::*;
 use crate::base::text::as_saved;
 use crate::secure::dates::Validity;
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).expect("read")
@@ -90,7 +91,7 @@ fn pem_files_are_the_same_however_they_are_saved() {
         for text in [&clean, &indented, &format!("Subject: a title\n{}", clean.trim())] {
             for (way, bytes) in as_saved(text) {
                 write(&path, bytes);
-                assert!(matches!(node.reload_certificates(), Ok(false)), "{name} {way}");
+                assert_matches!(node.reload_certificates(), Ok(false), "{name} {way}");
             }
         }
     }
@@ -275,7 +276,7 @@ fn a_node_knows_that_it_is_revoked_until_it_is_renewed() {
     assert_says(&node.reload_certificates().expect_err("revoked").to_string(), &["revoked"]);
     assert_eq!(node.certificate_trouble(), Some(Distrust::Revoked));
     issue(&authority, &authority.issuer, |_| {});
-    assert!(matches!(node.reload_certificates(), Ok(true)));
+    assert_matches!(node.reload_certificates(), Ok(true));
     assert_eq!(node.certificate_trouble(), None);
 }
 

@@ -1,5 +1,6 @@
 //! The keyring file, and the messages for missing keys.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 
@@ -55,7 +56,7 @@ fn a_restart_forgets_no_step_of_a_rotation() {
     assert_eq!(keys_after(&path, &[3, 5]), [key(3), key(4), key(5)], "one more is accepted");
     assert_eq!(keys_after(&path, &[6, 5, 1]), [key(6), key(5)]);
     let log = logged(|| assert_eq!(keys_after(&path, &[1]), [key(6), key(5)]));
-    assert!(matches!(&log[..], [line] if line.contains("not with the")), "{log:?}");
+    assert_matches!(&log[..], [line] if line.contains("not with the"), "{log:?}");
     assert_eq!(keys_after(&path, &[3]), [key(3)], "a replaced key is not banned");
     #[cfg(unix)]
     assert_eq!(super::super::secret::mode_of(&path).expect("it is there"), 0o600);
@@ -141,6 +142,6 @@ fn the_log_names_a_key_that_the_node_lacks() {
     });
     for (log, who) in [(announced, "node 2 uses"), (sealed, "10.0.0.2:7000 is sealed with")] {
         let wanted = format!("{who} key {}, which this node lacks", key(2));
-        assert!(matches!(&log[..], [line] if line.contains(&wanted)), "{log:#?}");
+        assert_matches!(&log[..], [line] if line.contains(&wanted), "{log:#?}");
     }
 }

@@ -1,5 +1,6 @@
 //! The public [`Tls`] and [`Session`], with bytes carried by hand.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 
 use super::certificates::Authority;
@@ -56,7 +57,7 @@ fn s5_14_a_certificate_binds_the_peer_to_its_id() {
     let [one, two] = meet(&tls(1, "1").expect("good"), &tls(2, "2").expect("good"));
     let ids = |end: &Session| [1, 2].map(|id| end.may_be(NodeId::new(id)));
     assert_eq!((ids(&one), ids(&two)), ([false, true], [true, false]));
-    assert!(matches!(tls(3, "1"), Err(CertificateFault::OtherName(_))));
+    assert_matches!(tls(3, "1"), Err(CertificateFault::OtherName(_)));
 }
 
 /// Returns the length of each read of what `wire` holds, the bytes, and how the reads ended.

@@ -1,5 +1,6 @@
 //! A node that also accepts unencrypted peers (`docs/protocol.md` §2.10).
 
+use std::assert_matches;
 use std::future::Future;
 use std::pin::pin;
 
@@ -39,7 +40,7 @@ fn s2_10_3_who_dials_may_encrypt_or_not() {
     assert!(early.is_pending(), "whether it is to be encrypted is not known yet");
     lock(&far.to).bytes.extend(b"\xc7hinwag");
     assert_eq!(said(&mut *accepted, 7), b"\xc7hinwag");
-    assert!(matches!(accepted.poll_write_vectored(cx, &bufs), Poll::Ready(Ok(5))));
+    assert_matches!(accepted.poll_write_vectored(cx, &bufs), Poll::Ready(Ok(5)));
     assert_eq!(lock(&far.from).bytes, b"hello");
     assert_eq!((one.connections_plain(), one.handshakes_refused()), (1, 0));
 
@@ -58,7 +59,7 @@ fn s2_10_3_a_connection_that_ends_before_its_first_byte_is_no_connection() {
     let mut accepted = one.accept(Box::new(near));
     drop(far);
     let cx = &mut Context::from_waker(Waker::noop());
-    assert!(matches!(accepted.poll_read(cx, &mut [0; 8]), Poll::Ready(Err(_))));
+    assert_matches!(accepted.poll_read(cx, &mut [0; 8]), Poll::Ready(Err(_)));
 }
 
 fn member(id: u64, epoch: u64, metadata: Metadata) -> Member {
@@ -96,11 +97,11 @@ fn s2_10_4_a_stranger_is_dialled_with_tls_first() {
     let mut far = lock(&runtime.dialed).pop().expect("it was dialled");
     assert_eq!(said(&mut far, 1)[0], 0x16, "with TLS");
     let hello = [IoSlice::new(b"\xc7hinwag\n0000000000000000")];
-    assert!(matches!(far.poll_write_vectored(cx, &hello), Poll::Ready(Ok(24))));
+    assert_matches!(far.poll_write_vectored(cx, &hello), Poll::Ready(Ok(24)));
     let Poll::Ready(Ok(mut stream)) = dial.as_mut().poll(cx) else { panic!("it falls back") };
     let mut far = lock(&runtime.dialed).pop().expect("it was dialled again");
     let hello = [IoSlice::new(b"hello")];
-    assert!(matches!(stream.poll_write_vectored(cx, &hello), Poll::Ready(Ok(5))));
+    assert_matches!(stream.poll_write_vectored(cx, &hello), Poll::Ready(Ok(5)));
     assert_eq!(said(&mut far, 5), b"hello");
     assert_eq!((one.connections_plain(), one.handshakes_refused()), (1, 0));
 }

@@ -16,7 +16,7 @@ use queue::QueueClient;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 const PAUSE: Duration = Duration::from_millis(100);
 /// The callers that submit jobs at the same time.
 const CALLERS: u8 = 4;

@@ -34,7 +34,7 @@ async fn only_a_ctrl_c_that_comes_a_second_after_the_first_ends_the_process() {
 
     let first_at = Instant::now();
     let status = loop {
-        assert!(first_at.elapsed() < Duration::from_secs(120), "it ignores ctrl-C");
+        assert!(first_at.elapsed() < Duration::from_mins(2), "it ignores ctrl-C");
         let interrupt = format!("kill -INT {}", child.0.id());
         assert!(Command::new("sh").args(["-c", &interrupt]).status().expect("it runs").success());
         sleep(Duration::from_millis(100)).await;

@@ -1,6 +1,7 @@
 //! Tests of the limit on TCP's backoff. They check the kernel's wait between retransmissions, and
 //! only print the time that recovery takes, because a busy host can lengthen it.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use chinwag::client::StreamCall;
@@ -199,7 +200,7 @@ async fn a_stream_a_topic_and_the_registry_go_on_after_seven_seconds_of_loss() {
     let have_arrived = async {
         for number in 0..COUNT {
             let item = news.next().await;
-            assert!(matches!(item, Some(Item::Message { body, .. }) if body[..] == [number]));
+            assert_matches!(item, Some(Item::Message { body, .. }) if body[..] == [number]);
         }
         has_copied("during").await;
         Ok(())

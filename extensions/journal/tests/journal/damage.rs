@@ -1,5 +1,6 @@
 //! Files whose bytes were changed. The offsets are those of the README.
 
+use std::assert_matches;
 use std::ops::Range;
 
 use chinwag_journal::{Error, File, Head, Medium};
@@ -42,7 +43,7 @@ fn assert_damaged(whole: &[u8], damage: impl FnOnce(&mut Vec<u8>)) {
     damage(&mut bytes);
     let disk = Disk::holding(&bytes);
     let error = map::open(Medium::inline(disk.clone())).err().expect("damage goes unnoticed");
-    assert!(matches!(error, Error::Damaged(_)), "{error:?}");
+    assert_matches!(error, Error::Damaged(_));
     assert!(disk.bytes() == bytes, "a refused file was changed");
 }
 
@@ -124,10 +125,10 @@ fn a_damaged_head_a_short_file_and_a_later_format_are_refused() {
         assert_damaged(&whole, |bytes| set_field(bytes, 20, segment_len));
     }
     set_field(&mut whole, 16, 3);
-    assert!(matches!(
+    assert_matches!(
         map::open(Medium::inline(Disk::holding(&whole))),
         Err(Error::Format { found: 3, known: 2 })
-    ));
+    );
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Real files, threads and processes.
 
+use std::assert_matches;
 use std::env;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -112,7 +113,7 @@ fn a_file_is_locked_until_it_is_dropped_even_in_a_checkpoint() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("file");
     let journal = open(&path);
-    assert!(matches!(try_open(&path), Err(Error::InUse)));
+    assert_matches!(try_open(&path), Err(Error::InUse));
     // The last commit is the first in the second segment. The checkpoint has one part.
     for _ in 1..=17 {
         journal.commit(Map::commit(1, 0).body()).expect("committed");

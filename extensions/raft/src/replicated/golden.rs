@@ -1,5 +1,6 @@
 //! `Replicated` against the messages and the files of releases (`tests/upgrade/golden/README.md`).
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ const GROUP: u64 = 163_187_152_204_461;
 /// The number of the shard in the files of cf7fada8.
 const SHARD: u64 = 258;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// A state machine that lists its commands.
 #[derive(Default)]
@@ -139,7 +140,7 @@ fn verbatim_entries_are_read_whole_and_written_alike() {
     assert_eq!(request.vote, Vote::new_committed(1 << 40, 1));
     assert_eq!((request.prev_log_id, request.leader_commit), (Some(at(7)), Some(at(6))));
     assert!(request.entries.iter().map(|it| it.log_id).eq([at(8), at(9)]));
-    assert!(matches!(request.entries[1].payload, EntryPayload::Normal(Proposal(42))));
+    assert_matches!(request.entries[1].payload, EntryPayload::Normal(Proposal(42)));
     assert_eq!(encode(&request.entries[1]).expect("encoded"), saved[1]);
     assert_eq!(verbatim::pack(&request, &saved).expect("encoded"), body);
 }

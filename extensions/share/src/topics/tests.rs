@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::iter::from_fn;
 
@@ -125,7 +126,7 @@ fn a_new_subscription_gets_no_message_that_was_sent_for_an_earlier_one() {
     pair.publish(b"first");
     pair.send_updates();
     let first = pair.1.inbox(later).unwrap().pop();
-    assert!(matches!(first, Some(Queued::Batch(batch)) if batch.bytes == "first"));
+    assert_matches!(first, Some(Queued::Batch(batch)) if batch.bytes == "first");
 }
 
 #[test]

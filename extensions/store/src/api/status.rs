@@ -10,7 +10,7 @@ use crate::replica::Replica;
 use crate::roster::replica_set::ReplicaSet;
 
 /// The delay from which purges are reported as stopped although no replica is absent.
-const OVERDUE_MAX: Duration = Duration::from_secs(600);
+const OVERDUE_MAX: Duration = Duration::from_mins(10);
 
 impl Part for Replica {
     fn status(&self) -> Option<PartStatus> {

@@ -37,7 +37,7 @@ pub const KEYS: u64 = 6;
 const DELETED_KEYS: u64 = 100;
 /// The pause between two requests of the lying replica.
 const QUESTION_EVERY: Duration = Duration::from_millis(40);
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 /// How long the lying replica waits for the reply to a request.
 const PATIENCE: Duration = Duration::from_secs(1);
 

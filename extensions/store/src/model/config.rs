@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
+const WEEK: Duration = Duration::from_hours(7 * 24);
 
 /// The timeouts, intervals and replica counts of a store. The methods of
 /// [`StoreExtension`](crate::StoreExtension) set and document them.
@@ -47,8 +47,8 @@ impl Default for StoreConfig {
         Self {
             timeout: Duration::from_secs(5),
             exchange_interval: Duration::from_secs(10),
-            purge_interval: Duration::from_secs(60),
-            purge_after: Duration::from_secs(3_600),
+            purge_interval: Duration::from_mins(1),
+            purge_after: Duration::from_hours(1),
             forget_after: None,
             replicas_min: None,
             may_found: None,

@@ -97,7 +97,7 @@ pub const EXCHANGE_IDLE_MAX: usize = 512;
 
 /// How far ahead of the receiver's wall clock a document's timestamp may be. It is twice
 /// [`CLOCK_APART_MAX`], so that any two replicas with allowed clocks accept each other's writes.
-pub const STAMP_AHEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
+pub const STAMP_AHEAD_MAX: Duration = Duration::from_hours(24);
 
 /// How far ahead of the sender's wall clock a document's timestamp may be before the sender holds
 /// the document back. It is a minute less than receivers accept, to allow for clock skew.
@@ -108,7 +108,7 @@ pub const STAMP_SENT_MAX: Duration = Duration::from_secs(24 * 3_600 - 60);
 ///
 /// It also limits how far a peer's horizon or GC watermark (timestamps up to which tombstones were
 /// purged) may be ahead of the receiver's wall clock.
-pub const CLOCK_APART_MAX: Duration = Duration::from_secs(12 * 3_600);
+pub const CLOCK_APART_MAX: Duration = Duration::from_hours(12);
 
 /// The last wall-clock reading at which writes are accepted: the year 2100, 12 years before the
 /// last timestamp. A clock past it is wrong.

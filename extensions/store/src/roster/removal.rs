@@ -37,7 +37,7 @@ const KEEPS_LEAVERS: usize = 3;
 
 /// How long a leaver among three voters may be restarting. Until then, it is not removed to let
 /// another voter depart. A shorter `forget_after` takes precedence.
-const RESTART_MAX: Duration = Duration::from_secs(3_600);
+const RESTART_MAX: Duration = Duration::from_hours(1);
 
 impl ReplicaSet<'_> {
     /// Returns a voter that should be removed now: one that is gone, or else one that has been

@@ -20,7 +20,7 @@ use crate::model::config::StoreConfig;
 
 const LINEAGE: Lineage = Lineage::drawn(6);
 const DRAWN: Lineage = Lineage::drawn(98);
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn id(number: u64) -> NodeId {
     NodeId::new(number)

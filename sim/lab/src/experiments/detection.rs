@@ -23,7 +23,7 @@ use crate::search::run::percentile;
 
 /// The warm-up before the first host vanishes. By then all nodes have joined, and the gossip about
 /// the joins has ended.
-const SETTLES_FOR: Duration = Duration::from_secs(60);
+const SETTLES_FOR: Duration = Duration::from_mins(1);
 
 /// Seeded random choices, except that `vanish` decides whether a host goes down with its process. A
 /// vanished host does not refuse connections (`docs/protocol.md` §4.15).
@@ -154,7 +154,7 @@ pub fn stand_still(
 /// been idle for ten minutes.
 pub fn at_rest(config: &Config, members: usize) -> u64 {
     let mut world = world(config, members, Plan::default(), 1, true);
-    bytes_a_second(&mut world, Duration::from_secs(600), Duration::from_secs(300)) / members as u64
+    bytes_a_second(&mut world, Duration::from_mins(10), Duration::from_mins(5)) / members as u64
 }
 
 /// Runs `world`, and returns the bytes per second that all nodes send from `from` to `from + span`.

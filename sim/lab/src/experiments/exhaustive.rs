@@ -41,7 +41,7 @@ use crate::checker::mutant::Mutant;
 const JOIN_STEPS_MAX: usize = 10_000;
 /// The time, by its own clocks, in which a cluster must converge once faults end. That is
 /// enough for a reconnection or two, and an exchange of member tables.
-const HEALS_WITHIN: Duration = Duration::from_secs(300);
+const HEALS_WITHIN: Duration = Duration::from_mins(5);
 
 /// The parameters of a search.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use crate::protocol::{Setup, World};
 
 /// The warm-up before the partition. By then all nodes have joined, and the gossip about the joins
 /// has ended.
-const SETTLES_FOR: Duration = Duration::from_secs(60);
+const SETTLES_FOR: Duration = Duration::from_mins(1);
 /// The interval at which the views are sampled.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of samples per second: the inverse of `CHECK_INTERVAL`.

@@ -7,7 +7,7 @@ use crate::base::time::SimTime;
 /// The time after `calm` in which a process may fail because of the faults before it.
 pub(super) const EXCUSED_FOR: Duration = Duration::from_secs(10);
 /// The time after `calm` from which [`LATE_COUNT_MIN`] failures are a loop, however irregular.
-const LATE_AFTER: Duration = Duration::from_secs(60);
+const LATE_AFTER: Duration = Duration::from_mins(1);
 const LATE_COUNT_MIN: usize = 3;
 
 /// The failures of one host, oldest first.

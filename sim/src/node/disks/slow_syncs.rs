@@ -16,7 +16,7 @@ use crate::node::events::HostEvent;
 use crate::node::timers::Timers;
 
 /// The longest time of a slow sync. It outlasts any test, and sums of it do not overflow.
-const SYNC_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+const SYNC_TIME_MAX: Duration = Duration::from_hours(365 * 24);
 /// The number of times, from short to long, among which a varying fault draws for each sync.
 const STEPS: u32 = 8;
 

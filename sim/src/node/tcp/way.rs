@@ -20,7 +20,7 @@ const SEND_AGAIN: Duration = Duration::from_millis(200);
 /// The time until an undeliverable `Open` packet is retried. Others use [`SEND_AGAIN`].
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
 /// The time after which an unanswered dial times out. Linux gives up after about two minutes.
-const OPEN_FAILS: Duration = Duration::from_secs(120);
+const OPEN_FAILS: Duration = Duration::from_mins(2);
 /// The most times that the wait for a retransmission doubles, so that a stream moves within 1.6 s
 /// after its link has recovered.
 const DOUBLINGS_MAX: u32 = 3;

@@ -1,5 +1,6 @@
 //! [`Way`]: each way on which data travels from the host that is ahead to the one that is behind.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use chinwag::{Bytes, Consistency, Event, Raw, Timestamp};
@@ -230,7 +231,7 @@ async fn topic(scene: &mut Scene, round: Round) -> Stamps {
 
     let cause = scene.ahead.node.clock().now();
     scene.ahead.parts.topics.publish("news", &7_u64).await.expect("published");
-    assert!(matches!(news.next().await, Some(Item::Message { .. })));
+    assert_matches!(news.next().await, Some(Item::Message { .. }));
     (cause, scene.behind.node.clock().now())
 }
 
@@ -241,7 +242,7 @@ async fn registry(scene: &mut Scene, round: Round) -> Stamps {
 
     let cause = scene.ahead.node.clock().now();
     scene.ahead.parts.registry.set(&key, "").expect("set");
-    assert!(matches!(changes.next().await, Some(Change::Set(_))));
+    assert_matches!(changes.next().await, Some(Change::Set(_)));
     (cause, scene.behind.node.clock().now())
 }
 

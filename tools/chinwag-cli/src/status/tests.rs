@@ -4,6 +4,8 @@ mod refusals;
 mod silence;
 mod stalls;
 
+use std::assert_matches;
+
 use chinwag_admin::wire::{ConditionReport, NodeStatus, PartReport};
 use chinwag_tokio::security::RefusalReason;
 use chinwag_tokio::{Code, Status};
@@ -168,7 +170,7 @@ fn a_departure_causes_a_warning_beside_voters_that_do_not_report() {
     ] {
         let survey = survey(members);
         let warnings = losses(&survey, &Found::new(&Names::default(), 1.into(), ""), Part::leave);
-        assert!(matches!(&warnings[..], [only] if only.contains(text)), "{warnings:?}");
+        assert_matches!(&warnings[..], [only] if only.contains(text), "{warnings:?}");
     }
 }
 

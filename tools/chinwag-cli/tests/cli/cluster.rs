@@ -15,7 +15,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 /// A timeout that is long enough for a busy host.
-pub(crate) const GENEROUS: Duration = Duration::from_secs(60);
+pub(crate) const GENEROUS: Duration = Duration::from_mins(1);
 
 /// The option that makes the tool wait almost as long as `GENEROUS`.
 pub(crate) const PATIENT: [&str; 2] = ["--timeout", "50s"];

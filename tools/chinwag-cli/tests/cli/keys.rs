@@ -94,7 +94,7 @@ async fn a_paused_member_is_named_and_the_command_fails() {
         }
         let mut apart = tokio::runtime::Builder::new_multi_thread();
         let apart = apart.worker_threads(1).enable_all().build().expect("a runtime");
-        let patient = Config { pause_forgiven: Duration::from_secs(600), ..Config::lan() };
+        let patient = Config { pause_forgiven: Duration::from_mins(10), ..Config::lan() };
         let nodes =
             pair(&files, if is_declared_dead { Config::local() } else { patient }, &apart).await;
         let keys = |at: usize| nodes[at].security().expect("it has a secret").keys();

@@ -2,6 +2,7 @@
 
 use alloc::format;
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::time::Duration;
 
 use super::super::*;
@@ -141,7 +142,7 @@ fn foreign_clusters_are_not_heard() {
     net.run_for(crate::membership::CONFLICT_QUIET);
     net.with(0, |machine, now| machine.handle_foreign_hello(now, one, "later"));
     let last = net.hosts[0].events.last();
-    assert!(matches!(last, Some((at, Event::ForeignCluster { .. })) if *at == net.now));
+    assert_matches!(last, Some((at, Event::ForeignCluster { .. })) if *at == net.now);
 }
 
 /// §4.6: an unverified address is sent no more bytes than came from it.

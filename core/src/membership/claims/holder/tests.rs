@@ -1,5 +1,6 @@
 //! The table of `docs/protocol.md` §4.9, row by row, over every case there is.
 
+use core::assert_matches;
 use core::cmp::Ordering::{self, Equal, Greater, Less};
 
 use super::{Answer, Answers, Case, Decision, IdHolder, Voice, decide};
@@ -184,11 +185,9 @@ fn a_run_that_answers_is_never_displaced_by_a_later_one_elsewhere() {
         let is_later = case.order == Greater && !case.is_same_address;
         if case.held == IdHolder::Live && is_later && said.held == Answer::Alive {
             let decision = decide(case, said);
-            assert!(
-                matches!(
-                    decision,
-                    Decision::Conflict | Decision::Refuse | Decision::Ask | Decision::HeldMovesPast
-                ),
+            assert_matches!(
+                decision,
+                Decision::Conflict | Decision::Refuse | Decision::Ask | Decision::HeldMovesPast,
                 "{case:?}, {said:?}: {decision:?}"
             );
         }

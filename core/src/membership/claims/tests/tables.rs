@@ -232,7 +232,7 @@ fn accusations_and_their_end_are_changes_like_claims() {
     assert_eq!(changed.event.unwrap().name(), "suspected");
     let mut inputs = ClaimInputs { now: bench.now, config: &bench.config, rng: &mut bench.rng };
     assert_eq!(bench.claims.expire(&mut inputs), None, "it has just begun");
-    let later = bench.now + Duration::from_secs(3_600);
+    let later = bench.now + Duration::from_hours(1);
     let mut inputs = ClaimInputs { now: later, config: &bench.config, rng: &mut bench.rng };
     let changed = bench.claims.expire(&mut inputs).unwrap();
     assert_eq!(changed.event.unwrap().name(), "died");

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
@@ -359,7 +360,7 @@ fn a_pause_does_not_reach_the_deadline() {
     let mut attempts = Attempts::new(Instant::ZERO, rules, Some(Instant::ZERO));
     attempts.handle_sent_at_once();
     attempts.handle_failure(first, Status::never_ran(Code::Overloaded, ""));
-    assert!(matches!(attempts.admit(Instant::ZERO, first, &members), Step::GiveUp(Some(_))));
+    assert_matches!(attempts.admit(Instant::ZERO, first, &members), Step::GiveUp(Some(_)));
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn peak_len(shards: usize, bandwidth: u32, round_trip_ms: u64) -> usize {
     let mut now = Instant::ZERO;
     let mut link_free_at = now;
     let mut peak = 0;
-    while now < Instant::ZERO + Duration::from_secs(60) {
+    while now < Instant::ZERO + Duration::from_mins(1) {
         for (shard, window) in windows.iter_mut().enumerate() {
             while window.has_room() {
                 link_free_at =

@@ -28,7 +28,7 @@ use crate::replicated::wire::{Ids, ProbeAnswer};
 use crate::{Replicated, StateMachine};
 
 /// The time that a backup waits for the node's earlier ones, whose disk or reader may hang.
-const PERMIT_TIMEOUT: Duration = Duration::from_secs(600);
+const PERMIT_TIMEOUT: Duration = Duration::from_mins(10);
 
 impl<S: StateMachine> Replicated<S> {
     /// Writes the state of this node's replica to the new file `path`, and returns the index of the

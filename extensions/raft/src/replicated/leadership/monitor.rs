@@ -19,7 +19,7 @@ use crate::replicated::replica::{RaftMember, ReplicaShared};
 use crate::replicated::wire::{Ballot, Ids};
 
 /// The least time between two warnings about slow syncs.
-const WARN_EVERY: Duration = Duration::from_secs(60);
+const WARN_EVERY: Duration = Duration::from_mins(1);
 
 /// The observer of one replica. Dropping it removes the replica from the gauges.
 pub(crate) struct Monitor {

@@ -20,12 +20,12 @@ pub(super) const WAIT_MIN: Duration = Duration::from_secs(10);
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(640);
 /// The time for which the preferred voter must keep the leadership. Otherwise its wait doubles,
 /// because each death of a leader fails the writes that are under way.
-pub(super) const PROBATION: Duration = Duration::from_secs(300);
+pub(super) const PROBATION: Duration = Duration::from_mins(5);
 /// The time after the founding in which a preferred voter that has not led yet need not wait. It
 /// may start late, or lose the first election because its node is founding many shards.
-pub(super) const FOUNDING_TIME: Duration = Duration::from_secs(60);
+pub(super) const FOUNDING_TIME: Duration = Duration::from_mins(1);
 /// The time for which a new voter's finished copy is kept current, for `set_voters` to be repeated.
-pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+pub(super) const ABANDONED_AFTER: Duration = Duration::from_mins(1);
 
 /// The durations that grow with the election timeout. The figures are the defaults.
 #[derive(Clone, Copy, Default)]

@@ -20,7 +20,7 @@ use crate::service::failed;
 use crate::{harmless, lock};
 
 /// The least time between two warnings of one replica.
-const WARN_EVERY: Duration = Duration::from_secs(60);
+const WARN_EVERY: Duration = Duration::from_mins(1);
 
 /// Returns whether the call's sender has found the fields with this `checksum` harmless.
 fn has_consent(cx: &Context, checksum: u64) -> bool {

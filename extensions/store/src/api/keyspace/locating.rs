@@ -31,7 +31,7 @@ const STRAGGLER_WAIT: Duration = Duration::from_millis(500);
 
 /// The time after its start in which a live voter is awaited for the whole `timeout`. It may have
 /// saved such a write as it stopped, and its link is busy with exchanges.
-const YOUTH: Duration = Duration::from_secs(60);
+const YOUTH: Duration = Duration::from_mins(1);
 
 /// The keys that one replica lists.
 struct KeyList {

@@ -3,6 +3,7 @@
 mod limited_disk;
 mod limits;
 
+use std::assert_matches;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Mutex;
@@ -48,7 +49,7 @@ fn a_file_belongs_to_one_storage_at_a_time() {
     let first = block_on(RedbStorage::open(&path)).expect("a new file");
     assert_eq!(first.path(), path);
     let second = block_on(RedbStorage::open(&path)).expect_err("it is open");
-    assert!(matches!(second, RedbError::InUse), "{second:?}");
+    assert_matches!(second, RedbError::InUse);
     drop(first);
     block_on(RedbStorage::open(&path)).expect("closed when its storage is dropped");
     assert_eq!(
@@ -65,7 +66,7 @@ fn what_is_no_store_is_refused_and_left_alone() {
     for text in ["not a database".repeat(1_000), "x".to_owned()] {
         fs::write(&path, &text).expect("written");
         let error = block_on(RedbStorage::open(&path)).expect_err("no database");
-        assert!(matches!(error, RedbError::NotAStore), "{error:?}");
+        assert_matches!(error, RedbError::NotAStore);
         assert_eq!(fs::read_to_string(&path).expect("read"), text);
     }
     fs::remove_file(&path).expect("removed");
@@ -80,7 +81,7 @@ fn what_is_no_store_is_refused_and_left_alone() {
     for bytes in [Vec::new(), unclosed, fs::read(&path).expect("read")] {
         fs::write(&path, &bytes).expect("written");
         let error = block_on(RedbStorage::open(&path)).expect_err("another program's");
-        assert!(matches!(error, RedbError::NotAStore), "{error:?}");
+        assert_matches!(error, RedbError::NotAStore);
         assert!(fs::read(&path).expect("read") == bytes, "the file was changed");
     }
     let database = Database::open(&path).expect("still that of the other program");
@@ -89,10 +90,8 @@ fn what_is_no_store_is_refused_and_left_alone() {
 
     let missing = block_on(RedbStorage::open(directory.path().join("none").join("file")))
         .expect_err("no directory");
-    assert!(
-        matches!(&missing, RedbError::Io(error) if error.kind() == io::ErrorKind::NotFound),
-        "{missing:?}"
-    );
+    assert_matches!(&missing, RedbError::Io(error) if error.kind() == io::ErrorKind::NotFound,
+        "{missing:?}");
 }
 
 #[test]
@@ -107,7 +106,7 @@ fn a_later_format_is_refused_by_its_number() {
     writes.commit().expect("committed");
     drop(database);
     let error = block_on(RedbStorage::open(&path)).expect_err("a later one");
-    assert!(matches!(error, RedbError::Format { found: 7, known: layout::FORMAT }), "{error:?}");
+    assert_matches!(error, RedbError::Format { found: 7, known: layout::FORMAT });
     assert_eq!(error.to_string(), "the file has format 7, and this program knows format 1");
 }
 
@@ -123,7 +122,7 @@ fn another_format_of_redb_is_refused_as_that() {
         bytes[192] = format;
         fs::write(&path, &bytes).expect("written");
         let error = block_on(RedbStorage::open(&path)).expect_err("another format");
-        assert!(matches!(error, RedbError::RedbFormat { found } if found == format), "{error:?}");
+        assert_matches!(error, RedbError::RedbFormat { found } if found == format);
     }
 }
 
@@ -148,7 +147,7 @@ fn a_damaged_last_commit_is_an_error_after_a_crash() {
     bytes[at] ^= 1;
     fs::write(&crashed, &bytes).expect("written");
     let error = block_on(RedbStorage::open(&crashed)).expect_err("a write would be lost");
-    assert!(matches!(error, RedbError::Corrupt(_)), "{error:?}");
+    assert_matches!(error, RedbError::Corrupt(_));
 }
 
 /// Tries 100 bit flips and 100 truncations. Each file must open with all its documents, or fail
@@ -320,18 +319,16 @@ fn a_full_disk_is_an_error_and_all_that_was_acknowledged_is_there_afterwards() {
         }
         assert!(acknowledged < 1_000, "the disk gets full");
     };
-    assert!(
-        matches!(&error, RedbError::Io(error) if error.kind() == io::ErrorKind::StorageFull),
-        "{error:?}"
-    );
+    assert_matches!(&error, RedbError::Io(error) if error.kind() == io::ErrorKind::StorageFull,
+        "{error:?}");
     assert!(acknowledged > 5, "{acknowledged}");
     let after =
         block_on(storage.merge("k", vec![(Key::from(0), document(2, b""))])).expect_err("still");
-    assert!(matches!(after, RedbError::Failed), "{after:?}");
+    assert_matches!(after, RedbError::Failed);
     let entries = block_on(storage.scan("k", None, 1_000)).expect("documents stay readable");
     assert_eq!(entries.len() as u64, acknowledged);
     let mark = block_on(storage.load_mark("any")).expect_err("programs reopen after this error");
-    assert!(matches!(mark, RedbError::Failed), "{mark:?}");
+    assert_matches!(mark, RedbError::Failed);
     drop(storage);
 
     disk.heal();

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use chinwag::cluster::Epoch;
 use chinwag::extension::{NodeExt, Permission};
 use chinwag::protocol::clock::Timestamp;
@@ -240,14 +242,15 @@ fn turns_order_messages_and_purges() {
         assert_eq!(store.stats().purged, 1);
         for count in [9, 0] {
             let taken = stranger.call(&message(count, PurgeToken::default())).await;
-            assert!(
-                matches!(*taken.expect("an answer"), ArchivedReplicateReply::Stale { .. }),
+            assert_matches!(
+                *taken.expect("an answer"),
+                ArchivedReplicateReply::Stale { .. },
                 "{count}"
             );
         }
         assert_eq!((store.stats().documents, store.stats().stale), (0, 2));
         let taken = stranger.call(&message(10, PurgeToken::default())).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
+        assert_matches!(*taken, ArchivedReplicateReply::Kept { .. });
 
         let last = Seqno { epoch: u64::MAX, count: u64::MAX };
         stranger.call(&purge(last)).await.expect("nothing to purge");
@@ -255,10 +258,10 @@ fn turns_order_messages_and_purges() {
             stranger.call(&message(u64::MAX, PurgeToken::default())).await.expect("an answer");
         let ArchivedReplicateReply::Stale { token } = &*taken else { panic!("no turn is so late") };
         let taken = stranger.call(&message(11, token.check())).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
+        assert_matches!(*taken, ArchivedReplicateReply::Kept { .. });
         let other = PurgeToken { purges: 99, ..token.check() };
         let taken = stranger.call(&message(11, other)).await.expect("an answer");
-        assert!(matches!(*taken, ArchivedReplicateReply::Stale { .. }), "it was never given");
+        assert_matches!(*taken, ArchivedReplicateReply::Stale { .. }, "it was never given");
     });
 }
 
@@ -408,7 +411,7 @@ fn a_write_of_an_absurd_clock_is_refused() {
             world.now_goes_wrong().clock(1, chinwag_sim::step(secs(years * 31_557_600)));
             world.run_for(millis(5)).await;
             let refused = keyspace.put(1, "absurd", Consistency::None).await.expect_err("absurd");
-            assert!(matches!(refused, WriteError::Clock), "{refused}");
+            assert_matches!(refused, WriteError::Clock, "{refused}");
             assert_eq!(refused.is_kept(), crate::IsKept::No);
             world.now_goes_wrong().clock(1, chinwag_sim::step_back(secs(years * 31_557_600)));
             world.run_for(millis(5)).await;
@@ -521,7 +524,7 @@ fn a_key_is_superseded_once() {
             };
             let documents = vec![(crate::Key::from(1), document)];
             let taken = store.shared.replica.store_from_peer(sender, "k", documents).await;
-            assert!(matches!(taken, Ok(ReplicateReply::Kept { newer: 0 })));
+            assert_matches!(taken, Ok(ReplicateReply::Kept { newer: 0 }));
         }
         let keyspace = stores[0].keyspace("k").expect("a name");
         let written = keyspace.put(1, "older", Consistency::All).await.expect("all are there");
@@ -591,7 +594,7 @@ fn the_clock_of_the_only_other_replica_counts_while_it_lives() {
         world.now_goes_wrong().clock(1, chinwag_sim::step(secs(86_400)));
         world.run_for(secs(5)).await;
         let refused = keyspace.put(1, "x", Consistency::None).await;
-        assert!(matches!(refused, Err(WriteError::Clock)), "{refused:?}");
+        assert_matches!(refused, Err(WriteError::Clock));
         world.now_goes_wrong().leave(1);
         world.run_for(secs(5)).await;
         keyspace.put(1, "x", Consistency::None).await.expect("nobody contradicts its clock");

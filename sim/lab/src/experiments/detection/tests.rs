@@ -78,7 +78,7 @@ fn many_hosts_that_vanish_together_are_known_nearly_as_soon_as_one() {
 #[ignore = "slow"]
 fn heavy_loss_kills_nobody_also_without_streams() {
     let members = 128;
-    let span = Duration::from_secs(120);
+    let span = Duration::from_mins(2);
     // What a node tries to send over a blocked stream counts, too.
     for (no_streams, bytes_max) in [(false, 300), (true, 550)] {
         let quality = Quality { loss: 200_000, no_streams, ..Quality::default() };

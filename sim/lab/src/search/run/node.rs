@@ -27,10 +27,10 @@ const START_EVERY: Duration = Duration::from_millis(10);
 /// The time after recovery within which all healthy nodes must be able to call each other. It
 /// covers the detection of silent connections (`keepalive_idle` and `keepalive_timeout`), a dial
 /// (`hello_timeout`), and the wait between dials (`BACKOFF_MAX`).
-const REACHES_WITHIN: Duration = Duration::from_secs(60);
+const REACHES_WITHIN: Duration = Duration::from_mins(1);
 /// The time within which calls without a deadline must end while an endless network fault slows
 /// nodes down without separating them.
-const QUIET_WITHIN: Duration = Duration::from_secs(300);
+const QUIET_WITHIN: Duration = Duration::from_mins(5);
 /// The longest time that a node may take to shut down, whatever it was doing.
 const ENDS_WITHIN: Duration = Duration::from_secs(2);
 

@@ -9,7 +9,7 @@ use crate::base::time::SimTime;
 use crate::fault::{Action, DiskFault, Fault, FaultKind, HostFault, Nodes, Scheduled, Timed};
 
 /// The time for which a power cut waits for its write.
-const ARMED_FOR: Duration = Duration::from_secs(60);
+const ARMED_FOR: Duration = Duration::from_mins(1);
 
 impl Planner<'_> {
     pub(super) fn start_order(&mut self) -> SimTime {

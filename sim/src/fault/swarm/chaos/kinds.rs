@@ -24,7 +24,7 @@ const FAVOUR: u32 = 200_000;
 /// The probability that a background kind is enabled, whatever the other kinds are.
 const BACKGROUND_SHARE: u32 = 500_000;
 /// The time from which a chaos is meant to test long outages.
-const LONG_SPAN_MIN: Duration = Duration::from_secs(180);
+const LONG_SPAN_MIN: Duration = Duration::from_mins(3);
 
 /// The kinds that restart processes.
 const RESTARTS: [FaultKind; 6] =

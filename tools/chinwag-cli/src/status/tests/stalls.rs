@@ -1,5 +1,6 @@
 //! Voters that answer and make no progress are missing, and those that are only slow are not.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use chinwag_openraft::Settings;
@@ -157,7 +158,7 @@ fn no_voter_is_missing_after_idleness_or_with_slow_syncs() {
         cluster.voter(slow).documents.put("a", "1", Consistency::Quorum).await.expect("it works");
         assert_eq!(cluster.gauge(leader, ANSWERING), 3);
         let lines = log.take("");
-        assert!(matches!(&lines[..], [line] if line.contains("election_timeout")), "{lines:?}");
+        assert_matches!(&lines[..], [line] if line.contains("election_timeout"), "{lines:?}");
     });
 }
 

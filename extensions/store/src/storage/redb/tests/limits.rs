@@ -280,7 +280,7 @@ fn a_disk_that_is_full_only_at_a_sync_is_read_for_a_fifth_of_the_time() {
 
     disk.state().is_full_at_sync = true;
     write(&storage, 0..1, &value(2)).expect_err("the disk is full");
-    let time = Duration::from_secs(120);
+    let time = Duration::from_mins(2);
     let busy = probe_for(&disk, &storage, time).expect("the disk is full");
     // The pause after the last reopening may lie beyond `time`. Reopening reads a little more.
     assert!(busy <= time / 5 + 2 * opening, "{busy:?}");

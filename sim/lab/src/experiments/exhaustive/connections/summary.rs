@@ -10,7 +10,7 @@ use super::super::digest::Digest;
 /// The size of the simulated socket buffer: an end does not write with this many bytes in flight.
 const PIPE_LEN: usize = 32 * 1024;
 /// The time limit of a search. Timers from this time on never fire.
-const HORIZON: Duration = Duration::from_secs(3_600);
+const HORIZON: Duration = Duration::from_hours(1);
 
 /// One step of the search. The number is the end that acts: 0 for the dialler, 1 for the acceptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
