@@ -51,35 +51,40 @@ fn a_small_call_passes_large_answers(count: usize) {
     });
 }
 
+/// §5.12.7.
 #[test]
 #[ignore = "slow"]
-fn s5_12_7_large_answers_wait_for_their_turn() {
+fn large_answers_wait_for_their_turn() {
     all_are_answered(48, &answering(2 * MIB));
 }
 
+/// §5.12.3.
 #[test]
 #[ignore = "slow"]
-fn s5_12_3_large_requests_wait_for_their_turn() {
+fn large_requests_wait_for_their_turn() {
     all_are_answered(24, &waiting(4_000).padded(2 * MIB));
 }
 
+/// §5.12.2.
 #[test]
 #[ignore = "slow"]
-fn s5_12_2_calls_wait_until_their_deadline() {
+fn calls_wait_until_their_deadline() {
     all_are_answered(1_200, &waiting(4_000));
     all_are_answered(12_000, &waiting(4_000));
 }
 
+/// §5.12.7.
 #[test]
 #[ignore = "slow"]
-fn s5_12_7_answers_wait_for_a_slow_loop() {
+fn answers_wait_for_a_slow_loop() {
     a_slow_loop_gets_every_answer(8);
 }
 
-/// A new request follows each answer, so the small call is soon neither the oldest nor the newest.
+/// §5.12.7. A new request follows each answer, so the small call is soon neither the oldest nor the
+/// newest.
 #[test]
 #[ignore = "slow"]
-fn s5_12_7_small_calls_pass_a_bulk_that_is_kept_full() {
+fn small_calls_pass_a_bulk_that_is_kept_full() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
         let quality = Quality { bandwidth: Some(1_000_000), ..Default::default() };
@@ -97,9 +102,10 @@ fn s5_12_7_small_calls_pass_a_bulk_that_is_kept_full() {
     });
 }
 
+/// §5.12.7.
 #[test]
 #[ignore = "slow"]
-fn s5_12_7_a_small_call_passes_large_answers() {
+fn a_small_call_passes_48_large_answers() {
     a_small_call_passes_large_answers(48);
 }
 
@@ -119,9 +125,10 @@ async fn subscribe(client: &Client<Worker>) -> Result<StreamCall<Download>, Stat
     Ok(subscription)
 }
 
+/// §5.12.2.
 #[test]
 #[ignore = "slow"]
-fn s5_12_2_calls_pass_11_520_subscriptions_and_a_further_one_is_refused() {
+fn calls_pass_11_520_subscriptions_and_a_further_one_is_refused() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
         let endless = nodes[0].client::<Worker>(2).without_timeout();
@@ -142,9 +149,9 @@ async fn upload(client: &Client<Worker>, wait_ms: u64) -> Result<(), Status> {
     upload.reply().await.map(drop)
 }
 
-/// The uploads need 75 MiB of stream reserves in total.
+/// §5.12.5. The uploads need 75 MiB of stream reserves in total.
 #[test]
-fn s5_12_5_uploads_wait_for_their_reserve() {
+fn uploads_wait_for_their_reserve() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
         let client = nodes[0].client::<Worker>(2).timeout(FAR);
@@ -152,11 +159,11 @@ fn s5_12_5_uploads_wait_for_their_reserve() {
     });
 }
 
-/// The calls and uploads wait through five certificate renewals, each of which replaces the
+/// §5.9.3. The calls and uploads wait through five certificate renewals, each of which replaces the
 /// connection.
 #[test]
 #[ignore = "slow"]
-fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
+fn calls_and_streams_that_wait_outlive_renewals() {
     check(0..1, |world| async move {
         let authority = Authority::new("demo", 1..=2);
         let nodes = authority.cluster(&world, 2, Worker::new(&world).boot()).await;
@@ -177,10 +184,10 @@ fn s5_9_3_calls_and_streams_that_wait_outlive_renewals() {
     });
 }
 
-/// Both ends start more call chains than the slots or the budget allow.
+/// §5.12.10. Both ends start more call chains than the slots or the budget allow.
 #[test]
 #[ignore = "slow"]
-fn s5_12_10_saturated_chains_of_depth_six_are_answered() {
+fn saturated_chains_of_depth_six_are_answered() {
     for (count, len, via) in
         [(400, 0, Via::Context), (400, 0, Via::Node), (8, 290 * KIB, Via::Node)]
     {
@@ -200,8 +207,9 @@ fn s5_12_10_saturated_chains_of_depth_six_are_answered() {
     }
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_a_chain_that_needs_more_slots_than_there_are_is_refused() {
+fn a_chain_that_needs_more_slots_than_there_are_is_refused() {
     check(0..1, |world| async move {
         let one_slot =
             |it: Builder<_>| it.rpc(rpc::Config { in_flight_max: 1, ..Default::default() });
@@ -213,8 +221,9 @@ fn s5_12_2_a_chain_that_needs_more_slots_than_there_are_is_refused() {
     });
 }
 
+/// §5.12.11.
 #[test]
-fn s5_12_11_a_message_that_waits_for_the_budget_goes_soon_after_a_handler_has_ended() {
+fn a_message_that_waits_for_the_budget_goes_soon_after_a_handler_has_ended() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
         let mut client = nodes[0].client::<Worker>(2).without_timeout().sender();
@@ -247,8 +256,9 @@ fn a_call_that_runs_out_of_time_says_what_it_waited_for() {
     });
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_a_limit_that_is_set_sheds_load() {
+fn a_limit_that_is_set_sheds_load() {
     check(0..1, |world| async move {
         let few = |it: Builder<_>| it.rpc(rpc::Config { waiting_calls_max: 20, ..small_limits() });
         let (nodes, _) = cluster_with(&world, 2, few).await;
@@ -261,10 +271,11 @@ fn s5_12_2_a_limit_that_is_set_sheds_load() {
     });
 }
 
-/// The handlers all answer at once, and were admitted before the size of their answers was known.
+/// §5.12.7. The handlers all answer at once, and were admitted before the size of their answers was
+/// known.
 #[test]
 #[ignore = "slow"]
-fn s5_12_7_an_exhausted_node_drops_answers_and_says_so() {
+fn an_exhausted_node_drops_answers_and_says_so() {
     check(0..1, |world| async move {
         let little = |it: Builder<_>| it.rpc(small_limits()).held_max(MIB);
         let (nodes, _) = cluster_with(&world, 2, little).await;
@@ -278,9 +289,10 @@ fn s5_12_7_an_exhausted_node_drops_answers_and_says_so() {
     });
 }
 
+/// §5.12.2.
 #[test]
 #[ignore = "slow"]
-fn s5_12_2_detached_calls_that_wait_are_bounded() {
+fn detached_calls_that_wait_are_bounded() {
     check(0..1, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, |it| it.rpc(small_limits())).await;
         let holding = Plan { topic: 1, wait_ms: 10_000, ..Plan::default() };

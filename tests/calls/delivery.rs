@@ -85,10 +85,11 @@ fn waiting_sends_outlast_a_key_rotation() {
     });
 }
 
-/// Handling the queued messages takes longer than the `drain_timeout` of a replaced connection.
+/// §5.6.3. Handling the queued messages takes longer than the `drain_timeout` of a replaced
+/// connection.
 #[test]
 #[ignore = "slow"]
-fn s5_6_3_order_holds_while_connections_are_replaced() {
+fn order_holds_while_connections_are_replaced() {
     check(0..1, |world| async move {
         let (authority, worker) = (Authority::new("demo", 1..=2), Worker::new(&world));
         let nodes = authority.cluster(&world, 2, worker.boot()).await;
@@ -132,9 +133,10 @@ fn a_receiver_that_leaves_finishes_every_accepted_message() {
     });
 }
 
+/// §5.9.5.
 #[test]
 #[ignore = "slow"]
-fn s5_9_5_messages_queued_beyond_the_window_arrive_although_either_end_leaves() {
+fn messages_queued_beyond_the_window_arrive_although_either_end_leaves() {
     let cases =
         [case("the sender leaves", [0, 3], true), case("the receiver leaves", [1, 2, 4, 5], false)];
     check_cases(0..6, &cases, |world, sender_leaves| async move {
@@ -182,8 +184,9 @@ fn a_sender_that_leaves_does_not_wait_for_a_receiver_whose_process_has_ended() {
     });
 }
 
+/// §5.6.6.
 #[test]
-fn s5_6_6_a_receiver_that_dies_fails_those_who_wait_and_the_next_flush() {
+fn a_receiver_that_dies_fails_those_who_wait_and_the_next_flush() {
     check(0..2, |world| async move {
         let (nodes, _) = cluster(&world, 3).await;
         let mut client = nodes[0].client::<Worker>(2).without_timeout().sender();

@@ -35,9 +35,10 @@ async fn steps_per_round_trip(world: &World, warm_up: u32, mut step: impl AsyncF
     or(measure, repeat).await
 }
 
+/// §5.12.8.
 #[test]
 #[ignore = "slow"]
-fn s5_12_8_a_stream_carries_most_of_its_window_in_each_round_trip() {
+fn a_stream_carries_most_of_its_window_in_each_round_trip() {
     for len in [16_000, 60_000, 64 * KIB] {
         check(0..1, move |world| async move {
             let (nodes, _) = far_pair(&world).await;
@@ -78,21 +79,24 @@ fn assert_messages_per_round_trip(len: usize, wanted: usize) {
     });
 }
 
+/// §5.6.1.
 #[test]
 #[ignore = "slow"]
-fn s5_6_1_ten_thousand_small_messages_fit_into_a_round_trip() {
+fn ten_thousand_small_messages_fit_into_a_round_trip() {
     assert_messages_per_round_trip(100, 10_000);
 }
 
+/// §5.6.1.
 #[test]
 #[ignore = "slow"]
-fn s5_6_1_messages_of_16_kb_carry_as_much_as_a_stream() {
+fn messages_of_16_kb_carry_as_much_as_a_stream() {
     assert_messages_per_round_trip(16_000, 3_500_000 / 16_000 + 1);
 }
 
+/// §5.6.1.
 #[test]
 #[ignore = "slow"]
-fn s5_6_1_the_backlog_of_a_far_receiver_shrinks_when_it_slows_down() {
+fn the_backlog_of_a_far_receiver_shrinks_when_it_slows_down() {
     check(0..1, |world| async move {
         let (nodes, worker) = far_pair(&world).await;
         let client = nodes[0].client::<Worker>(2);
@@ -133,9 +137,10 @@ fn the_selector_decides_how_many_calls_stay_in_the_region() {
     });
 }
 
+/// §5.12.6.
 #[test]
 #[ignore = "slow"]
-fn s5_12_6_the_window_of_a_slow_reader_does_not_grow() {
+fn the_window_of_a_slow_reader_does_not_grow() {
     // Each reader takes at most half of a window of 256 KiB in a round trip.
     for (len, wait_ms) in [(1_000, 10), (64 * KIB, 200), (256 * KIB, 500)] {
         check(0..1, move |world| async move {

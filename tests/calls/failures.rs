@@ -186,8 +186,9 @@ fn a_peer_that_cannot_be_reached_is_dialed_less_and_less_often() {
     });
 }
 
+/// §5.7.1.
 #[test]
-fn s5_7_1_an_answer_is_too_large_wherever_it_comes_from() {
+fn an_answer_is_too_large_wherever_it_comes_from() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, encrypted).await;
         // The handler of a long request runs in a task, that of a short local one in place.
@@ -199,9 +200,9 @@ fn s5_7_1_an_answer_is_too_large_wherever_it_comes_from() {
     });
 }
 
-/// The call waits for the peer's hello, which has the limit.
+/// §5.7.1. The call waits for the peer's hello, which has the limit.
 #[test]
-fn s5_7_1_a_first_call_that_is_too_large_for_its_peer_names_its_length() {
+fn a_first_call_that_is_too_large_for_its_peer_names_its_length() {
     check(0..1, |world| async move {
         let limits = |it: Builder<_>, host| if host == 1 { it.rpc(small_limits()) } else { it };
         let (nodes, _) = disconnected_pair(&world, limits).await;

@@ -100,9 +100,10 @@ fn little_memory(builder: Builder<OnRuntime>) -> Builder<OnRuntime> {
     builder.held_max(70 * MIB)
 }
 
+/// §5.12.4.
 #[test]
 #[ignore = "slow"]
-fn s5_12_4_a_handler_keeps_more_than_the_budgets() {
+fn a_handler_keeps_more_than_the_budgets() {
     for part in [Part::Body, Part::Attachment] {
         check(0..1, move |world| async move {
             let (nodes, shelf) = Shelf::start(&world, 2, little_memory).await;
@@ -117,9 +118,10 @@ fn s5_12_4_a_handler_keeps_more_than_the_budgets() {
     }
 }
 
+/// §5.12.4.
 #[test]
 #[ignore = "slow"]
-fn s5_12_4_a_handler_puts_more_than_the_budget_into_a_store_in_memory() {
+fn a_handler_puts_more_than_the_budget_into_a_store_in_memory() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
         let store = StoreExtension::new(MemoryStorage::new()).replicas_at_least(1);
@@ -135,9 +137,10 @@ fn s5_12_4_a_handler_puts_more_than_the_budget_into_a_store_in_memory() {
     });
 }
 
+/// §5.12.10.
 #[test]
 #[ignore = "slow"]
-fn s5_12_10_two_nodes_return_each_others_queued_messages() {
+fn two_nodes_return_each_others_queued_messages() {
     check(0..1, |world| async move {
         let (nodes, shelf) = Shelf::start(&world, 2, |plain| plain).await;
 
@@ -154,9 +157,10 @@ fn s5_12_10_two_nodes_return_each_others_queued_messages() {
     });
 }
 
+/// §5.12.10.
 #[test]
 #[ignore = "slow"]
-fn s5_12_10_a_relay_serves_its_caller_while_its_queue_for_a_stuck_member_is_full() {
+fn a_relay_serves_its_caller_while_its_queue_for_a_stuck_member_is_full() {
     for part in [Part::Body, Part::Attachment] {
         check(0..1, move |world| async move {
             let (nodes, _) = Shelf::start(&world, 3, |plain| plain).await;
@@ -175,8 +179,9 @@ fn s5_12_10_a_relay_serves_its_caller_while_its_queue_for_a_stuck_member_is_full
     }
 }
 
+/// §5.12.4.
 #[test]
-fn s5_12_4_a_message_is_charged_until_its_handler_ends_and_not_until_its_receipt() {
+fn a_message_is_charged_until_its_handler_ends_and_not_until_its_receipt() {
     check(0..1, |world| async move {
         let (nodes, _) = Shelf::start(&world, 2, |builder| builder.rpc(small_limits())).await;
         let client = nodes[0].client::<Shelf>(2);
@@ -243,8 +248,9 @@ async fn upload_to_a_task(
     }
 }
 
+/// §5.11.
 #[test]
-fn s5_11_an_upload_that_outlives_its_handler_ends_with_an_error() {
+fn an_upload_that_outlives_its_handler_ends_with_an_error() {
     for (to, wait) in [(1, secs(0)), (2, secs(0)), (1, secs(1)), (2, secs(1))] {
         check(0..1, move |world| async move {
             let (read, error) = upload_to_a_task(&world, to, 320, wait).await;
@@ -256,8 +262,9 @@ fn s5_11_an_upload_that_outlives_its_handler_ends_with_an_error() {
     }
 }
 
+/// §5.11.
 #[test]
-fn s5_11_an_upload_that_is_finished_before_its_handler_returns_can_be_read_later() {
+fn an_upload_that_is_finished_before_its_handler_returns_can_be_read_later() {
     for to in [1, 2] {
         check(0..1, move |world| async move {
             assert_eq!(upload_to_a_task(&world, to, 2, secs(1)).await, (2, None));

@@ -16,8 +16,9 @@ async fn ask(from: &Node, to: &Node) -> Result<(), Code> {
     call(from.client(to.id()), Plan::default()).await.map_err(|status| status.code)
 }
 
+/// §4.11.5.
 #[test]
-fn s4_11_5_a_guard_delays_the_announcement_and_calls_work_meanwhile() {
+fn a_guard_delays_the_announcement_and_calls_work_meanwhile() {
     check(0..2, |world| async move {
         let [leaver, other] = pair(&world).await;
         let guards = ["store", "lease"].map(|name| leaver.leave_guard(name).expect("in time"));
@@ -41,8 +42,9 @@ fn s4_11_5_a_guard_delays_the_announcement_and_calls_work_meanwhile() {
     });
 }
 
+/// §4.11.5.
 #[test]
-fn s4_11_5_the_wait_for_guards_ends_in_time_and_names_them_also_if_nobody_awaits_the_leave() {
+fn the_wait_for_guards_ends_in_time_and_names_them_also_if_nobody_awaits_the_leave() {
     check(0..2, |world| async move {
         let warnings = Log::warnings();
         let [leaver, other] = pair(&world).await;
@@ -59,8 +61,9 @@ fn s4_11_5_the_wait_for_guards_ends_in_time_and_names_them_also_if_nobody_awaits
     });
 }
 
+/// §4.11.5.
 #[test]
-fn s4_11_5_the_wait_for_guards_counts_towards_the_drain_timeout() {
+fn the_wait_for_guards_counts_towards_the_drain_timeout() {
     for drain_timeout in [secs(2), secs(8)] {
         check(0..1, |world| async move {
             let rpc = rpc::Config { drain_timeout, ..rpc::Config::default() };
@@ -75,8 +78,9 @@ fn s4_11_5_the_wait_for_guards_counts_towards_the_drain_timeout() {
     }
 }
 
+/// §4.11.5.
 #[test]
-fn s4_11_5_a_subscription_that_awaits_the_leave_ends_whole_and_does_not_hold_it_up() {
+fn a_subscription_that_awaits_the_leave_ends_whole_and_does_not_hold_it_up() {
     check(0..2, |world| async move {
         let [leaver, other] = pair(&world).await;
         let client = WorkerClient(other.client(leaver.id()).without_timeout());
@@ -89,8 +93,9 @@ fn s4_11_5_a_subscription_that_awaits_the_leave_ends_whole_and_does_not_hold_it_
     });
 }
 
+/// §4.11.5.
 #[test]
-fn s4_11_5_a_shutdown_signals_and_waits_for_no_guard() {
+fn a_shutdown_signals_and_waits_for_no_guard() {
     check(0..1, |world| async move {
         let [node, other] = pair(&world).await;
         let guard = node.leave_guard("held").expect("in time");
@@ -108,8 +113,9 @@ fn s4_11_5_a_shutdown_signals_and_waits_for_no_guard() {
     });
 }
 
+/// §4.11.5.
 #[test]
-fn s4_11_5_an_eviction_signals_and_waits_for_no_guard() {
+fn an_eviction_signals_and_waits_for_no_guard() {
     check(0..1, |world| async move {
         // Start separate nodes, because the oracles of the world's own nodes do not model
         // evictions.
@@ -147,10 +153,10 @@ fn a_leave_waits_quietly_for_a_peer_that_is_frozen() {
     });
 }
 
-/// Each call that the leaver does not answer is reported as not run.
+/// §5.9.5. Each call that the leaver does not answer is reported as not run.
 #[test]
 #[ignore = "slow"]
-fn s5_9_5_a_leave_under_load_loses_no_call() {
+fn a_leave_under_load_loses_no_call() {
     check(seeds!(quick: 8, whole: 40), |world| async move {
         let (nodes, _) = cluster(&world, 3).await;
         let until_refused = async |client: Client<Worker>| loop {
@@ -180,9 +186,10 @@ impl Relay {
     }
 }
 
+/// §5.9.5.
 #[test]
 #[ignore = "slow"]
-fn s5_9_5_the_handlers_of_a_leaving_node_go_on_opening_streams() {
+fn the_handlers_of_a_leaving_node_go_on_opening_streams() {
     check(0..8, |world| async move {
         let (nodes, worker) = cluster_with(&world, 3, encrypted).await;
         nodes[1].add_service(Relay).expect("added");

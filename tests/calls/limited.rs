@@ -112,9 +112,10 @@ async fn goodput(
     successes.load(Relaxed) / 10
 }
 
+/// §5.12.13.
 #[test]
 #[ignore = "slow"]
-fn s5_12_13_a_pool_at_130_percent_load_collapses_without_a_limit_and_not_with_one() {
+fn a_pool_at_130_percent_load_collapses_without_a_limit_and_not_with_one() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 6).await;
         let measure = || goodput(&world, &nodes[1..], 130, Timeout::OfCall(secs(5)), || 100);
@@ -127,9 +128,10 @@ fn s5_12_13_a_pool_at_130_percent_load_collapses_without_a_limit_and_not_with_on
     });
 }
 
+/// §5.12.13.
 #[test]
 #[ignore = "slow"]
-fn s5_12_13_a_pool_with_quick_and_slow_calls_keeps_its_rate_under_a_short_timeout() {
+fn a_pool_with_quick_and_slow_calls_keeps_its_rate_under_a_short_timeout() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 6).await;
         nodes[0].add_service(pool(10)).expect("added");
@@ -139,9 +141,10 @@ fn s5_12_13_a_pool_with_quick_and_slow_calls_keeps_its_rate_under_a_short_timeou
     });
 }
 
+/// §5.12.13.
 #[test]
 #[ignore = "slow"]
-fn s5_12_13_any_overload_leaves_nine_tenths_of_the_rate_of_any_pool() {
+fn any_overload_leaves_nine_tenths_of_the_rate_of_any_pool() {
     check(seeds!(quick: 1, whole: 8), |world| async move {
         let mut rng = Rng::new(world.seed());
         let mut pick = |values: [u32; 3]| values[rng.below(3) as usize];
@@ -159,10 +162,10 @@ fn s5_12_13_any_overload_leaves_nine_tenths_of_the_rate_of_any_pool() {
     });
 }
 
-/// With the larger pool, the queries also wait at their caller.
+/// §5.12.13. With the larger pool, the queries also wait at their caller.
 #[test]
 #[ignore = "slow"]
-fn s5_12_13_an_overloaded_pool_leaves_its_callers_time_for_their_own_work() {
+fn an_overloaded_pool_leaves_its_callers_time_for_their_own_work() {
     for (size, timeout) in [(10, secs(5)), (10, secs(2)), (30, secs(5))] {
         check(0..1, move |world| async move {
             let (nodes, _) = cluster(&world, 7).await;
@@ -187,8 +190,9 @@ async fn workers(world: &World) -> Vec<Node> {
     world.cluster(4, |node: &Node| node.add_service(pool(2))).await
 }
 
+/// §5.12.13.
 #[test]
-fn s5_12_13_the_waiting_jobs_of_a_worker_that_leaves_run_elsewhere() {
+fn the_waiting_jobs_of_a_worker_that_leaves_run_elsewhere() {
     let cases = [case("with a deadline", [0], true), case("without a deadline", [1], false)];
     check_cases(0..2, &cases, |world, has_deadline| async move {
         let nodes = workers(&world).await;
@@ -200,8 +204,9 @@ fn s5_12_13_the_waiting_jobs_of_a_worker_that_leaves_run_elsewhere() {
     });
 }
 
+/// §5.12.13.
 #[test]
-fn s5_12_13_a_leaving_worker_finishes_a_short_queue() {
+fn a_leaving_worker_finishes_a_short_queue() {
     check(0..1, |world| async move {
         let nodes = workers(&world).await;
         let client = PoolClient(nodes[0].client(2));
@@ -210,8 +215,9 @@ fn s5_12_13_a_leaving_worker_finishes_a_short_queue() {
     });
 }
 
+/// §5.12.13.
 #[test]
-fn s5_12_13_short_jobs_go_around_a_worker_that_is_busy_with_long_ones() {
+fn short_jobs_go_around_a_worker_that_is_busy_with_long_ones() {
     let cases = [case("a burst", [0], millis(0)), case("a stream", [1], millis(200))];
     check_cases(0..2, &cases, |world, gap| async move {
         let nodes = workers(&world).await;
@@ -244,9 +250,10 @@ async fn assert_equal_shares(world: &World, clients: &[(&Node, Client<Pool>)]) {
     assert!(shares.iter().all(|share| 10 * share * shares.len() > 9 * total), "{shares:?}");
 }
 
+/// §5.12.13.
 #[test]
 #[ignore = "slow"]
-fn s5_12_13_a_refusal_does_not_cost_a_node_its_turn() {
+fn a_refusal_does_not_cost_a_node_its_turn() {
     check(0..2, |world| async move {
         let (nodes, _) = cluster(&world, 6).await;
         nodes[0].add_service(pool(10)).expect("added");
@@ -255,9 +262,10 @@ fn s5_12_13_a_refusal_does_not_cost_a_node_its_turn() {
     });
 }
 
+/// §5.12.12.
 #[test]
 #[ignore = "slow"]
-fn s5_12_12_a_refusal_does_not_cost_a_client_its_turn() {
+fn a_refusal_does_not_cost_a_client_its_turn() {
     check(0..2, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, |builder| {
             builder.rpc(rpc::Config { in_flight_max: 16, ..rpc::Config::default() })
@@ -269,9 +277,10 @@ fn s5_12_12_a_refusal_does_not_cost_a_client_its_turn() {
     });
 }
 
+/// §5.12.13.
 #[test]
 #[ignore = "slow"]
-fn s5_12_13_a_service_that_hangs_delays_no_other() {
+fn a_service_that_hangs_delays_no_other() {
     for (count, len) in [(2_000, 0), (100, MIB)] {
         check(0..1, move |world| async move {
             let (nodes, _) = cluster(&world, 2).await;
@@ -294,15 +303,15 @@ fn s5_12_13_a_service_that_hangs_delays_no_other() {
     }
 }
 
-/// Jobs arrive at 133 % of the workers' rate, evenly or at random, and have 5 s each. The workers
-/// can finish about 120.
+/// §5.12.13. Jobs arrive at 133 % of the workers' rate, evenly or at random, and have 5 s each. The
+/// workers can finish about 120.
 ///
 /// A place that is kept busy runs its jobs back to back, until the last one has waited too long.
 /// Whether one more job fits depends on when that place began, and so on the worker at which the
 /// rotation starts. So two schedules that leave no place idle differ by up to one job for each.
 #[test]
 #[ignore = "slow"]
-fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {
+fn long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotation() {
     /// Three workers with two handlers each.
     const PLACES: usize = 3 * 2;
 
@@ -343,9 +352,10 @@ fn s5_12_13_long_jobs_beyond_the_capacity_fare_no_worse_balanced_than_in_rotatio
     });
 }
 
-/// The third job is refused after 2.5 s. A retry would begin at 3 s, and miss its deadline.
+/// §5.12.13. The third job is refused after 2.5 s. A retry would begin at 3 s, and miss its
+/// deadline.
 #[test]
-fn s5_12_13_a_refused_job_is_not_retried_with_less_time_than_any_has_taken() {
+fn a_refused_job_is_not_retried_with_less_time_than_any_has_taken() {
     check(0..1, |world| async move {
         world.regions(&[("eu", &[0, 1, 2])], &[]);
         let (nodes, _) = cluster(&world, 3).await;
@@ -360,8 +370,9 @@ fn s5_12_13_a_refused_job_is_not_retried_with_less_time_than_any_has_taken() {
     });
 }
 
+/// §5.12.13.
 #[test]
-fn s5_12_13_calls_streams_and_messages_share_the_limit_and_none_is_refused() {
+fn calls_streams_and_messages_share_the_limit_and_none_is_refused() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 3).await;
         let pool = pool(3);
@@ -390,8 +401,9 @@ fn s5_12_13_calls_streams_and_messages_share_the_limit_and_none_is_refused() {
     });
 }
 
+/// §5.12.13.
 #[test]
-fn s5_12_13_a_limit_of_zero_and_a_queue_beyond_the_nodes_memory_are_refused() {
+fn a_limit_of_zero_and_a_queue_beyond_the_nodes_memory_are_refused() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 1, |builder| builder.held_max(64 * MIB)).await;
         assert_eq!(nodes[0].add_service(pool(0)), Err(AddServiceError::NoHandlers("pool")));

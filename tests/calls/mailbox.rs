@@ -35,9 +35,10 @@ fn a_loop_loses_nothing(count: u64) {
     });
 }
 
+/// §5.6.1.
 #[test]
 #[ignore = "slow"]
-fn s5_6_1_accepted_messages_all_begin_in_order() {
+fn accepted_messages_all_begin_in_order() {
     [5, 50, 5_000].into_iter().for_each(a_loop_loses_nothing);
 }
 
@@ -47,8 +48,9 @@ fn ten_times_as_many_messages_begin_in_order() {
     a_loop_loses_nothing(50_000);
 }
 
+/// §5.6.1.
 #[test]
-fn s5_6_1_small_messages_do_not_overtake_large_ones() {
+fn small_messages_do_not_overtake_large_ones() {
     local_and_remote(small_limits, async |_, _, mut client, worker| {
         let note = |number: u64| {
             let len = [0, 250 * KIB, 9 * KIB, 0, 70 * KIB][(number % 5) as usize];
@@ -61,10 +63,10 @@ fn s5_6_1_small_messages_do_not_overtake_large_ones() {
     });
 }
 
-/// Sending and flushing each take longer than the default timeout.
+/// §5.6.2. Sending and flushing each take longer than the default timeout.
 #[test]
 #[ignore = "slow"]
-fn s5_6_2_send_is_slowed_down_to_the_pace_of_a_serial_handler() {
+fn send_is_slowed_down_to_the_pace_of_a_serial_handler() {
     local_and_remote(rpc::Config::default, async |_, _, mut client, worker| {
         for number in 0..400 {
             let step = Step(numbered(number, 100).padded(7 * KIB));
@@ -79,8 +81,9 @@ fn s5_6_2_send_is_slowed_down_to_the_pace_of_a_serial_handler() {
     });
 }
 
+/// §5.6.4.
 #[test]
-fn s5_6_4_serial_handlers_take_turns_whoever_sends() {
+fn serial_handlers_take_turns_whoever_sends() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster(&world, 3).await;
         let send = async |(topic, node): (u64, &Node)| {
@@ -96,8 +99,9 @@ fn s5_6_4_serial_handlers_take_turns_whoever_sends() {
     });
 }
 
+/// §5.6.2.
 #[test]
-fn s5_6_2_a_full_queue_refuses_and_a_wait_that_ends_takes_its_message_back() {
+fn a_full_queue_refuses_and_a_wait_that_ends_takes_its_message_back() {
     local_and_remote(small_limits, async |world, _, mut client, worker| {
         let step = |number| {
             let wait_ms = if number == 0 { 60_000 } else { 0 };
@@ -125,8 +129,9 @@ fn s5_6_2_a_full_queue_refuses_and_a_wait_that_ends_takes_its_message_back() {
     });
 }
 
+/// §5.6.6.
 #[test]
-fn s5_6_6_flush_reports_what_did_not_begin() {
+fn flush_reports_what_did_not_begin() {
     local_and_remote(rpc::Config::default, async |world, nodes, mut client, worker| {
         // The second message waits for the first one, and then finds no service.
         let of_sender = client.clone();
@@ -150,10 +155,10 @@ fn s5_6_6_flush_reports_what_did_not_begin() {
     });
 }
 
-/// Each handler sends to the node that its message came from, and both mailboxes are full.
+/// §5.6.5. Each handler sends to the node that its message came from, and both mailboxes are full.
 #[test]
 #[ignore = "slow"]
-fn s5_6_5_two_full_mailboxes_do_not_wait_for_each_other() {
+fn two_full_mailboxes_do_not_wait_for_each_other() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster(&world, 2).await;
         let send = async |from: u64, to: u64| {
@@ -172,9 +177,9 @@ fn s5_6_5_two_full_mailboxes_do_not_wait_for_each_other() {
     });
 }
 
-/// The handlers send into the mailbox that they come from, which their sender keeps full.
+/// §5.6.5. The handlers send into the mailbox that they come from, which their sender keeps full.
 #[test]
-fn s5_6_5_a_pipeline_within_one_node_stalls_once() {
+fn a_pipeline_within_one_node_stalls_once() {
     check(0..1, |world| async move {
         let (nodes, worker) = cluster(&world, 1).await;
         let (client, began) = (nodes[0].client::<Worker>(1), world.now());
@@ -188,10 +193,10 @@ fn s5_6_5_a_pipeline_within_one_node_stalls_once() {
     });
 }
 
-/// The sends exceed both the number that complete without a yield and the window.
+/// §5.6.1. The sends exceed both the number that complete without a yield and the window.
 #[test]
 #[ignore = "slow"]
-fn s5_6_1_the_sends_of_one_client_that_wait_together_keep_their_order() {
+fn the_sends_of_one_client_that_wait_together_keep_their_order() {
     local_and_remote(rpc::Config::default, async |_, _, mut client, worker| {
         let step = |number| Step(numbered(number, 1).padded(4 * KIB));
         let steps: Vec<Step> = (0..400).map(step).collect();
@@ -287,8 +292,9 @@ fn one_way_messages_are_handled_however_many_there_were() {
     });
 }
 
+/// §5.12.9.
 #[test]
-fn s5_12_9_one_way_messages_leave_room_for_calls() {
+fn one_way_messages_leave_room_for_calls() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster_with(&world, 2, |it| it.held_max(16 * MIB)).await;
         let client = nodes[0].client::<Worker>(2).without_timeout();

@@ -47,9 +47,9 @@ fn no_leave_takes_over_fifteen_seconds_while_other_hosts_are_lost() {
     });
 }
 
-/// The peer has confirmed the leave, and is lost before it gets its last answer.
+/// §5.9.4. The peer has confirmed the leave, and is lost before it gets its last answer.
 #[test]
-fn s5_9_4_a_leave_gives_up_a_peer_that_never_closes() {
+fn a_leave_gives_up_a_peer_that_never_closes() {
     check(0..2, |world| async move {
         let (nodes, _) = cluster(&world, 3).await;
         nodes[1].spawn(call(nodes[1].client(1), waiting(1_000)).map(drop));
@@ -60,9 +60,9 @@ fn s5_9_4_a_leave_gives_up_a_peer_that_never_closes() {
     });
 }
 
-/// The wait for the call and the wait for the close do not add up.
+/// §5.9.4. The wait for the call and the wait for the close do not add up.
 #[test]
-fn s5_9_4_a_lost_peer_delays_a_leave_only_once() {
+fn a_lost_peer_delays_a_leave_only_once() {
     check(0..2, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
         nodes[0].spawn(call(nodes[0].client(2).timeout(secs(12)), waiting(ENDLESS)).map(drop));
@@ -74,9 +74,10 @@ fn s5_9_4_a_lost_peer_delays_a_leave_only_once() {
     });
 }
 
+/// §5.9.4.
 #[test]
 #[ignore = "slow"]
-fn s5_9_4_a_leave_waits_for_a_peer_that_pauses_before_its_last_answer() {
+fn a_leave_waits_for_a_peer_that_pauses_before_its_last_answer() {
     for len in [KIB, 200 * KIB, 8 * MIB] {
         check(0..2, move |world| async move {
             let (nodes, _) = cluster(&world, 3).await;
@@ -91,9 +92,9 @@ fn s5_9_4_a_leave_waits_for_a_peer_that_pauses_before_its_last_answer() {
     }
 }
 
-/// The whole answer fits into the socket's buffer, so the leaver writes nothing for 20 s.
+/// §5.9.4. The whole answer fits into the socket's buffer, so the leaver writes nothing for 20 s.
 #[test]
-fn s5_9_4_a_leave_waits_for_a_peer_that_reads_over_a_thin_link() {
+fn a_leave_waits_for_a_peer_that_reads_over_a_thin_link() {
     for configure in [|builder| builder, encrypted as Configure] {
         check(0..2, move |world| async move {
             let (nodes, _) = cluster_with(&world, 2, configure).await;

@@ -66,8 +66,9 @@ fn to_each_node(story: impl AsyncFn(&World, &Node, u64, &Post) + Copy + Send + S
     }
 }
 
+/// §5.6.
 #[test]
-fn s5_6_a_message_outlasts_the_deadline_of_the_handler_that_sent_it() {
+fn a_message_outlasts_the_deadline_of_the_handler_that_sent_it() {
     to_each_node(async |world, node, to, post| {
         PostClient(node.client(1)).order(to).await.expect("it is flushed");
         world.run_for(secs(7)).await;
@@ -75,8 +76,9 @@ fn s5_6_a_message_outlasts_the_deadline_of_the_handler_that_sent_it() {
     });
 }
 
+/// §5.6.
 #[test]
-fn s5_6_queued_messages_outlast_the_timeout_of_their_client() {
+fn queued_messages_outlast_the_timeout_of_their_client() {
     to_each_node(async |world, node, to, post| {
         let mut hasty = node.client::<Post>(to).timeout(secs(10)).sender();
         for _ in 0..20 {
@@ -98,8 +100,9 @@ impl Interceptor for NoTime {
     }
 }
 
+/// §5.6.
 #[test]
-fn s5_6_an_interceptor_of_the_sender_gives_a_message_no_deadline() {
+fn an_interceptor_of_the_sender_gives_a_message_no_deadline() {
     check(0..1, |world| async move {
         let configure = |builder: Builder<_>, _| builder.interceptor(Role::Outbound, NoTime);
         let (nodes, _) = cluster_of(&world, 2, Config::lan(), configure).await;
@@ -115,8 +118,9 @@ fn s5_6_an_interceptor_of_the_sender_gives_a_message_no_deadline() {
     });
 }
 
+/// §5.6.3.
 #[test]
-fn s5_6_3_the_error_of_a_handler_is_a_warning_once_a_minute() {
+fn the_error_of_a_handler_is_a_warning_once_a_minute() {
     to_each_node(async |world, node, to, _| {
         let log = Log::warnings();
         let mut client = PostClient(node.client(to).sender());

@@ -30,10 +30,10 @@ async fn within<T>(world: &World, time: Duration, work: impl Future<Output = T>)
     futures_lite::future::or(work.map(Some), world.run_for(time).map(|()| None)).await
 }
 
-/// Each handler on the way holds as many bytes as it sends on (§5.12.10).
+/// §5.12.3. Each handler on the way holds as many bytes as it sends on (§5.12.10).
 #[test]
 #[ignore = "slow"]
-fn s5_12_3_calls_nest_and_call_back_whatever_their_size() {
+fn calls_nest_and_call_back_whatever_their_size() {
     for len in [8_000, 600_000, MIB, 8 * MIB] {
         check(0..2, move |world| async move {
             let (_nodes, client, _) = connected(&world).await;
@@ -43,10 +43,10 @@ fn s5_12_3_calls_nest_and_call_back_whatever_their_size() {
     }
 }
 
-/// No handler of the chain runs on the stack of the one before it.
+/// §5.12.10. No handler of the chain runs on the stack of the one before it.
 #[test]
 #[ignore = "slow"]
-fn s5_12_10_a_node_calls_itself_to_any_depth() {
+fn a_node_calls_itself_to_any_depth() {
     check(0..1, |world| async move {
         let (nodes, _) = cluster(&world, 1).await;
         let plan = Plan { path: vec![1; 2_000], ..answering(3) };
@@ -78,9 +78,10 @@ async fn echo(node: Node, peer: u64, chunks: usize, reads_later: bool) -> Result
     reader.reply().await.map(drop)
 }
 
+/// §5.12.5.
 #[test]
 #[ignore = "slow"]
-fn s5_12_5_streams_from_both_ends_do_not_wait_for_each_other() {
+fn streams_from_both_ends_do_not_wait_for_each_other() {
     check(0..2, |world| async move {
         let (nodes, ..) = connected(&world).await;
         let ends = [(&nodes[0], 2), (&nodes[1], 1)].map(|(node, peer)| {
@@ -90,8 +91,9 @@ fn s5_12_5_streams_from_both_ends_do_not_wait_for_each_other() {
     });
 }
 
+/// §5.12.3.
 #[test]
-fn s5_12_3_a_handler_that_takes_its_time_holds_up_no_other_call() {
+fn a_handler_that_takes_its_time_holds_up_no_other_call() {
     check(0..2, |world| async move {
         let (nodes, client, worker) = connected(&world).await;
         nodes[0].spawn(call(client.clone(), waiting(6_000).padded(MIB)).map(Result::unwrap));
@@ -102,10 +104,11 @@ fn s5_12_3_a_handler_that_takes_its_time_holds_up_no_other_call() {
     });
 }
 
-/// As many handlers may wait as there are slots, also if their requests count against the budget.
+/// §5.12.3. As many handlers may wait as there are slots, also if their requests count against the
+/// budget.
 #[test]
 #[ignore = "slow"]
-fn s5_12_3_five_hundred_handlers_of_nine_thousand_bytes_wait_at_once() {
+fn five_hundred_handlers_of_nine_thousand_bytes_wait_at_once() {
     check(0..1, |world| async move {
         let (_nodes, client, worker) = connected(&world).await;
         let calls = at_once(&client, 500, waiting(ENDLESS).padded(9_000));
@@ -114,9 +117,9 @@ fn s5_12_3_five_hundred_handlers_of_nine_thousand_bytes_wait_at_once() {
     });
 }
 
-/// Small requests count against no budget, so the number of handlers is bounded instead.
+/// §5.12.9. Small requests count against no budget, so the number of handlers is bounded instead.
 #[test]
-fn s5_12_9_as_many_handlers_wait_for_all_peers_as_the_node_may_hold() {
+fn as_many_handlers_wait_for_all_peers_as_the_node_may_hold() {
     check(0..1, |world| async move {
         let (nodes, worker) = cluster_with(&world, 3, |it| it.held_max(0)).await;
         let refused = std::cell::Cell::new(0);
@@ -132,11 +135,11 @@ fn s5_12_9_as_many_handlers_wait_for_all_peers_as_the_node_may_hold() {
     });
 }
 
-/// One task holds more calls than the peer takes at once. For each answer it makes another call,
-/// without polling those that it holds.
+/// §5.12.1. One task holds more calls than the peer takes at once. For each answer it makes another
+/// call, without polling those that it holds.
 #[test]
 #[ignore = "slow"]
-fn s5_12_1_calls_that_nobody_polls_hold_up_no_other_call() {
+fn calls_that_nobody_polls_hold_up_no_other_call() {
     check(0..1, |world| async move {
         let (nodes, client, _) = connected(&world).await;
         let own = client.clone();
@@ -155,10 +158,10 @@ fn s5_12_1_calls_that_nobody_polls_hold_up_no_other_call() {
     });
 }
 
-/// A call that waits for a slot is polled once, and then held.
+/// §5.12.1. A call that waits for a slot is polled once, and then held.
 #[test]
 #[ignore = "slow"]
-fn s5_12_1_a_place_in_the_queue_belongs_to_no_future() {
+fn a_place_in_the_queue_belongs_to_no_future() {
     check(0..1, |world| async move {
         let (nodes, client, worker) = connected(&world).await;
         let call = |wait_ms| call(client.clone().timeout(secs(10)), waiting(wait_ms));

@@ -110,10 +110,10 @@ fn a_reset_fails_only_calls_that_may_have_run() {
     });
 }
 
-/// Both nodes keep small calls, large calls, streams and one-way messages on the wire.
+/// §5.13.5. Both nodes keep small calls, large calls, streams and one-way messages on the wire.
 #[test]
 #[ignore = "slow"]
-fn s5_13_5_a_rotation_loses_no_kind_of_call() {
+fn a_rotation_loses_no_kind_of_call() {
     check(0..2, |world| async move {
         let (nodes, worker) = cluster_with(&world, 2, encrypted).await;
         world.now_goes_wrong().lasting(secs(600)).delay(millis(20), millis(10));
@@ -158,9 +158,9 @@ fn s5_13_5_a_rotation_loses_no_kind_of_call() {
     });
 }
 
-/// The old connection stays silent for ever, which is the worst case of TCP's backoff.
+/// §5.8.3. The old connection stays silent for ever, which is the worst case of TCP's backoff.
 #[test]
-fn s5_8_3_new_calls_and_messages_work_within_two_seconds_after_a_partition() {
+fn new_calls_and_messages_work_within_two_seconds_after_a_partition() {
     #[derive(Clone, Copy)]
     struct Setup {
         is_guest: bool,
@@ -196,9 +196,9 @@ fn s5_8_3_new_calls_and_messages_work_within_two_seconds_after_a_partition() {
     });
 }
 
-/// No call begins during the fault. The connection loses only a reply, or a probe's ping.
+/// §5.8.3. No call begins during the fault. The connection loses only a reply, or a probe's ping.
 #[test]
-fn s5_8_3_a_connection_is_replaced_also_if_no_call_began_during_the_partition() {
+fn a_connection_is_replaced_also_if_no_call_began_during_the_partition() {
     #[derive(Clone, Copy)]
     struct Setup {
         is_guest: bool,
@@ -232,8 +232,9 @@ fn s5_8_3_a_connection_is_replaced_also_if_no_call_began_during_the_partition() 
     });
 }
 
+/// §5.8.3.
 #[test]
-fn s5_8_3_a_replaced_connection_finishes_its_calls_and_a_slow_one_is_not_replaced() {
+fn a_replaced_connection_finishes_its_calls_and_a_slow_one_is_not_replaced() {
     check(0..2, |world| async move {
         let (nodes, _) = cluster(&world, 2).await;
         world.run_for(secs(5)).await;

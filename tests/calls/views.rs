@@ -206,9 +206,10 @@ fn drawn_views_arrive_equal_over_two_encrypted_hops() {
 /// Paths on which nodes 2 and 3 each relay to the other what the other has sent.
 const CROSSING: [[u64; 3]; 2] = [[2, 3, 2], [3, 2, 3]];
 
+/// §5.12.10.
 #[test]
 #[ignore = "slow"]
-fn s5_12_10_crossing_relays_of_calls_do_not_deadlock() {
+fn crossing_relays_of_calls_do_not_deadlock() {
     check(0..2, |world| async move {
         let (nodes, _) = Post::start(&world, tight).await;
         let echo = async |path: &[u64; 3]| {
@@ -220,9 +221,10 @@ fn s5_12_10_crossing_relays_of_calls_do_not_deadlock() {
     });
 }
 
+/// §5.12.10.
 #[test]
 #[ignore = "slow"]
-fn s5_12_10_crossing_relays_of_one_way_messages_do_not_deadlock() {
+fn crossing_relays_of_one_way_messages_do_not_deadlock() {
     check(0..2, |world| async move {
         let (nodes, post) = Post::start(&world, tight).await;
         let send = async |path: &[u64; 3]| {
@@ -239,8 +241,9 @@ fn s5_12_10_crossing_relays_of_one_way_messages_do_not_deadlock() {
     });
 }
 
+/// §5.12.10.
 #[test]
-fn s5_12_10_a_fan_out_to_a_stalled_member_does_not_stall_the_relay() {
+fn a_fan_out_to_a_stalled_member_does_not_stall_the_relay() {
     check(0..1, |world| async move {
         let (nodes, _) = Post::start(&world, tight).await;
         let client = PostClient(nodes[0].client(2));
@@ -251,8 +254,9 @@ fn s5_12_10_a_fan_out_to_a_stalled_member_does_not_stall_the_relay() {
     });
 }
 
+/// §5.12.10.
 #[test]
-fn s5_12_10_messages_for_a_stalled_member_do_not_stall_the_relay() {
+fn messages_for_a_stalled_member_do_not_stall_the_relay() {
     check(0..1, |world| async move {
         let (nodes, _) = Post::start(&world, tight).await;
         let client = PostClient(nodes[0].client(2));

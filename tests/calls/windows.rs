@@ -63,9 +63,10 @@ async fn pair(world: &World, round_trip: Duration) -> (Source, Client<Source>) {
     (source, nodes[0].client(2).without_timeout())
 }
 
+/// §5.12.6.
 #[test]
 #[ignore = "slow"]
-fn s5_12_6_a_reader_that_syncs_after_each_batch_fills_the_link() {
+fn a_reader_that_syncs_after_each_batch_fills_the_link() {
     const WARM_UP: Duration = secs(1);
     const MEASURED: Duration = secs(1);
 
@@ -97,10 +98,10 @@ fn s5_12_6_a_reader_that_syncs_after_each_batch_fills_the_link() {
     }
 }
 
-/// The pause between two bursts must not count as a delay of the sender.
+/// §5.12.6. The pause between two bursts must not count as a delay of the sender.
 #[test]
 #[ignore = "slow"]
-fn s5_12_6_a_window_grows_until_a_repeated_burst_needs_no_grant() {
+fn a_window_grows_until_a_repeated_burst_needs_no_grant() {
     const ROUND_TRIP: Duration = millis(300);
 
     for count in [16, 31, 32] {
@@ -146,8 +147,9 @@ async fn held_by_slow_readers(world: &World, source: &Source, client: &Client<So
     held_max / COUNT
 }
 
+/// §5.16.6.
 #[test]
-fn s5_16_6_slow_readers_hold_no_more_after_background_calls_have_ended() {
+fn slow_readers_hold_no_more_after_background_calls_have_ended() {
     for (len, pause) in [(1, Duration::ZERO), (MIB, millis(1_001))] {
         check(0..1, move |world| async move {
             let (source, client) = pair(&world, millis(2)).await;
@@ -167,10 +169,11 @@ enum Direction {
     Outwards,
 }
 
-/// Small messages, whole large ones and fragments each take their own way through a connection.
+/// §5.16.6. Small messages, whole large ones and fragments each take their own way through a
+/// connection.
 #[test]
 #[ignore = "slow"]
-fn s5_16_6_background_bytes_widen_windows_in_any_message_and_direction() {
+fn background_bytes_widen_windows_in_any_message_and_direction() {
     for direction in [Direction::Inwards, Direction::Outwards] {
         for len in [4_000, 12_000, 16 * MIB] {
             check(0..1, move |world| async move {

@@ -45,9 +45,10 @@ async fn agrees(guest: &Guest, node: &Node) {
     }
 }
 
+/// §5.15.5.
 #[test]
 #[ignore = "slow"]
-fn s5_15_5_guests_follow_another_member_when_their_own_is_gone() {
+fn guests_follow_another_member_when_their_own_is_gone() {
     check(0..12, |world| async move {
         let nodes = cluster(&world, 4).await;
         let guest = guest(&world, 3, &nodes[..1]).await;
@@ -75,9 +76,10 @@ fn s5_15_5_guests_follow_another_member_when_their_own_is_gone() {
     });
 }
 
+/// §5.15.2.
 #[test]
 #[ignore = "slow"]
-fn s5_15_2_guests_find_the_members_again_and_disturb_nobody() {
+fn guests_find_the_members_again_and_disturb_nobody() {
     check(0..24, |world| async move {
         let nodes = cluster(&world, 4).await;
         let mut guests = Vec::new();
@@ -102,10 +104,10 @@ fn s5_15_2_guests_find_the_members_again_and_disturb_nobody() {
     });
 }
 
-/// No member survives that could notify the guest of the restarts.
+/// §5.15.5. No member survives that could notify the guest of the restarts.
 #[test]
 #[ignore = "slow"]
-fn s5_15_5_guests_find_members_that_have_all_restarted() {
+fn guests_find_members_that_have_all_restarted() {
     check(0..12, |world| async move {
         let nodes = cluster(&world, 3).await;
         let guest = guest(&world, 2, &nodes).await;
@@ -131,9 +133,10 @@ impl NodeSelector for Last {
     }
 }
 
-/// Guests that have one list of seeds follow different members, and each has its own selector.
+/// §5.15.5. Guests that have one list of seeds follow different members, and each has its own
+/// selector.
 #[test]
-fn s5_15_5_guests_spread_over_the_members_and_choose_for_themselves() {
+fn guests_spread_over_the_members_and_choose_for_themselves() {
     check(0..2, |world| async move {
         let nodes = cluster(&world, 4).await;
         let mut guests = Vec::new();

@@ -21,9 +21,10 @@ async fn cluster(world: &World, count: usize) -> Vec<Node> {
     world.cluster(count, |_: &Node| Ok::<_, std::fmt::Error>(())).await
 }
 
+/// §4.17.
 #[test]
 #[ignore = "slow"]
-fn s4_17_a_node_that_is_cut_off_says_so_and_is_not_ready() {
+fn a_node_that_is_cut_off_says_so_and_is_not_ready() {
     for count in [3, 30] {
         check(0..1, |world| async move {
             let nodes = cluster(&world, count as usize).await;
@@ -56,8 +57,9 @@ fn s4_17_a_node_that_is_cut_off_says_so_and_is_not_ready() {
     }
 }
 
+/// §4.9.8.
 #[test]
-fn s4_9_8_an_evicted_node_is_not_live_and_one_that_leaves_is() {
+fn an_evicted_node_is_not_live_and_one_that_leaves_is() {
     check(0..2, |world| async move {
         let hosts = cluster(&world, 3).await;
         let (_processes, nodes) = Process::cluster(&world, &hosts, 3).await;
@@ -101,9 +103,10 @@ fn a_node_is_not_ready_while_its_certificate_is_expired_or_revoked() {
     });
 }
 
+/// §4.15.2.
 #[test]
 #[ignore = "slow"]
-fn s4_15_2_a_killed_process_is_known_soon_after_its_listener_closes() {
+fn a_killed_process_is_known_soon_after_its_listener_closes() {
     for (count, late) in [(2, 25), (3, 25), (3, 1_200), (5, 300)] {
         check(0..2, |world| async move {
             let hosts = cluster(&world, count).await;
@@ -122,9 +125,10 @@ fn s4_15_2_a_killed_process_is_known_soon_after_its_listener_closes() {
     }
 }
 
+/// §4.9.1.
 #[test]
 #[ignore = "slow"]
-fn s4_9_1_pods_that_restart_with_each_others_address_are_seen_there_soon() {
+fn pods_that_restart_with_each_others_address_are_seen_there_soon() {
     check(0..4, |world| async move {
         let hosts = cluster(&world, 5).await;
         let (processes, mut nodes) = Process::cluster(&world, &hosts, 5).await;
@@ -259,10 +263,10 @@ impl Runtime for Process {
     }
 }
 
-/// §4.4.1: an ack that the node reads after its pause is from before the pause.
+/// §4.17, §4.4.1: an ack that the node reads after its pause is from before the pause.
 #[test]
 #[ignore = "slow"]
-fn s4_17_a_node_that_was_cut_off_during_its_pause_knows_in_the_usual_time() {
+fn a_node_that_was_cut_off_during_its_pause_knows_in_the_usual_time() {
     check(seeds!(quick: 12, whole: 40), |world| async move {
         let nodes = cluster(&world, 3).await;
         let delay = [millis(0), millis(150)][world.choose(2) as usize];

@@ -90,7 +90,7 @@ fn behind_a_proxy_the_killed_are_silent() {
 /// connection before its host refuses new ones.
 #[test]
 #[ignore = "slow"]
-fn s4_15_9_whoever_ends_in_good_order_is_not_refused() {
+fn whoever_ends_in_good_order_is_not_refused() {
     check(0..6, |world| async move {
         let mut watches = cluster(&world, 5).await;
         world.now_goes_wrong().leave(3);

@@ -133,8 +133,9 @@ async fn say_hello(world: &World, host: u32, node: &Node, id: u64) -> impl Send 
     stream
 }
 
+/// §5.7.8.
 #[test]
-fn s5_7_8_the_longest_idle_stranger_gives_way_to_a_newcomer() {
+fn the_longest_idle_stranger_gives_way_to_a_newcomer() {
     // The connections come from the newcomer's own host, or from enough hosts to reach the limit
     // for non-members.
     for hosts in [&[5_u32][..], &[1, 2, 3, 4]] {

@@ -178,9 +178,10 @@ async fn a_panic_fails_a_read_and_stops_a_replica_that_applies() {
     assert!(end.contains("`StateMachine::apply` has panicked: a planted"), "{end}");
 }
 
+/// §5.15.8.
 #[test]
 #[ignore = "slow"]
-fn s5_15_8_a_guest_that_follows_the_minority_of_a_partition_reaches_the_majority() {
+fn a_guest_that_follows_the_minority_of_a_partition_reaches_the_majority() {
     // Members without a vote can make the minority's side the larger one.
     let cases = in_turn("nodes", 5..=7_u32);
 

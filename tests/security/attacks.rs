@@ -19,7 +19,7 @@ fn index(world: &World, len: usize) -> usize {
 /// intact or damaged, to any node, including one that has restarted since.
 #[test]
 #[ignore = "slow"]
-fn s2_9_recorded_datagrams_change_nothing() {
+fn recorded_datagrams_change_nothing() {
     check(0..6, |world| async move {
         let mut nodes = cluster(&world, 4).await;
         world.capture();
@@ -83,9 +83,10 @@ fn forged(sender: &Node, victim: &Node, (state, later, incarnation): Forgery) ->
     payload
 }
 
+/// §4.9.12.
 #[test]
 #[ignore = "slow"]
-fn s4_9_12_the_secret_without_a_certificate_ends_no_member() {
+fn the_secret_without_a_certificate_ends_no_member() {
     check(0..4, |world| async move {
         let configure = |builder: chinwag::Builder<_>, host| {
             builder.secret(secret(0)).certificates(certificates(host))
@@ -114,7 +115,7 @@ fn s4_9_12_the_secret_without_a_certificate_ends_no_member() {
 
 /// §5.7.8: a host that opens many connections and sends nothing cannot block a member's join.
 #[test]
-fn s5_7_8_a_flood_of_connections_keeps_no_newcomer_out() {
+fn a_flood_of_connections_keeps_no_newcomer_out() {
     check(0..4, |world| async move {
         let configure =
             |builder: chinwag::Builder<_>, _| builder.secret(secret(0)).connections_max(32);

@@ -39,9 +39,10 @@ pub(crate) fn assert_no_trouble(watches: &mut [Watch]) {
     }
 }
 
+/// §2.6.
 #[test]
 #[ignore = "slow"]
-fn s2_6_damaged_datagrams_are_dropped_and_say_nothing() {
+fn damaged_datagrams_are_dropped_and_say_nothing() {
     check(0..6, |world| async move {
         let nodes = cluster(&world, 4).await;
         let mut watches: Vec<_> = nodes.iter().map(Node::watch).collect();
@@ -55,9 +56,10 @@ fn s2_6_damaged_datagrams_are_dropped_and_say_nothing() {
     });
 }
 
+/// §2.9.
 #[test]
 #[ignore = "slow"]
-fn s2_9_each_datagram_is_read_once() {
+fn each_datagram_is_read_once() {
     check(0..6, |world| async move {
         let nodes = cluster(&world, 4).await;
         let twice = Quality { duplicate: 1_000_000, ..Quality::default() };
@@ -72,11 +74,11 @@ fn s2_9_each_datagram_is_read_once() {
     });
 }
 
-/// The timestamps of host 2 seem more than a minute old to the other nodes. So they trust each of
-/// its sessions only after an ack has proven that session fresh.
+/// §2.9. The timestamps of host 2 seem more than a minute old to the other nodes. So they trust
+/// each of its sessions only after an ack has proven that session fresh.
 #[test]
 #[ignore = "slow"]
-fn s2_9_a_node_whose_clock_is_ten_minutes_behind_is_a_member() {
+fn a_node_whose_clock_is_ten_minutes_behind_is_a_member() {
     check(0..4, |world| async move {
         world.at(Duration::ZERO).clock(2, step_back(secs(600)));
         let nodes = cluster(&world, 4).await;
@@ -114,11 +116,11 @@ fn take_over(node: &Node, keys: &Keys) {
     }
 }
 
-/// A key rotation advances one step every 3 s, under random faults of links, hosts and clocks.
-/// Afterwards the cluster must recover without an operator.
+/// §2.7. A key rotation advances one step every 3 s, under random faults of links, hosts and
+/// clocks. Afterwards the cluster must recover without an operator.
 #[test]
 #[ignore = "slow"]
-fn s2_7_keys_change_while_anything_goes_wrong() {
+fn keys_change_while_anything_goes_wrong() {
     check(0..24, |world| async move {
         let keys = Arc::new(Mutex::new(Keys { secrets: vec![0], in_use: 0 }));
         let current = keys.clone();

@@ -52,9 +52,10 @@ async fn assert_ends(stream: &mut StreamCall<Subscribe>, why: &str) {
     assert!(status.to_string().contains(why), "{status}");
 }
 
+/// §5.13.5.
 #[test]
 #[ignore = "slow"]
-fn s5_13_5_a_subscription_goes_on_until_its_key_is_removed() {
+fn a_subscription_goes_on_until_its_key_is_removed() {
     for remover in 0..2 {
         check(0..1, |world| async move {
             let nodes = crate::encrypted::cluster(&world, 2).await;
@@ -71,9 +72,10 @@ fn s5_13_5_a_subscription_goes_on_until_its_key_is_removed() {
     }
 }
 
+/// §5.13.5.
 #[test]
 #[ignore = "slow"]
-fn s5_13_5_a_subscription_that_is_reopened_at_the_notice_outlasts_its_key() {
+fn a_subscription_that_is_reopened_at_the_notice_outlasts_its_key() {
     for first in 0..2 {
         check(0..1, |world| async move {
             let nodes = crate::encrypted::cluster(&world, 2).await;
@@ -97,9 +99,10 @@ fn s5_13_5_a_subscription_that_is_reopened_at_the_notice_outlasts_its_key() {
     }
 }
 
+/// §5.14.4.
 #[test]
 #[ignore = "slow"]
-fn s5_14_4_a_subscription_goes_on_until_its_certificate_is_revoked() {
+fn a_subscription_goes_on_until_its_certificate_is_revoked() {
     for revoked in 1..=2 {
         check(0..1, |world| async move {
             let authority = Authority::new("demo", 1..=2);
@@ -123,9 +126,10 @@ fn s5_14_4_a_subscription_goes_on_until_its_certificate_is_revoked() {
     }
 }
 
+/// §5.14.8.
 #[test]
 #[ignore = "slow"]
-fn s5_14_8_a_subscription_goes_on_until_its_certificate_expires() {
+fn a_subscription_goes_on_until_its_certificate_expires() {
     for expiring in 1..=2 {
         check(0..1, |world| async move {
             let authority = Authority::new("demo", 1..=2);

@@ -132,9 +132,10 @@ fn assert_no_trouble(watches: &mut [Watch], plan: &Plan) {
     assert!(plan.calls.load(Ordering::SeqCst) > 500, "they were called");
 }
 
+/// §2.10.5.
 #[test]
 #[ignore = "slow"]
-fn s2_10_5_a_running_cluster_is_given_a_secret_and_changes_it() {
+fn a_running_cluster_is_given_a_secret_and_changes_it() {
     check(seeds!(quick: 3, whole: 8), |world| async move {
         let (plan, _) = begin(&world, Start::Plain).await;
         let mut watches: Vec<Watch> = nodes(&world).iter().map(Node::watch).collect();
@@ -203,16 +204,18 @@ pub(super) fn shuffled(world: &World) -> Vec<u32> {
     hosts
 }
 
+/// §5.14.7.
 #[test]
 #[ignore = "slow"]
-fn s5_14_7_a_running_cluster_is_given_certificates() {
+fn a_running_cluster_is_given_certificates() {
     let before = Start::Secret(SecurityMode::Required);
     check(0..2, |world| are_given_certificates(world, before, SecurityMode::Required));
 }
 
+/// §5.14.7.
 #[test]
 #[ignore = "slow"]
-fn s5_14_7_a_running_cluster_is_given_a_secret_and_certificates_at_once() {
+fn a_running_cluster_is_given_a_secret_and_certificates_at_once() {
     let mode = SecurityMode::Transitional;
     check(0..2, |world| are_given_certificates(world, Start::Plain, mode));
 }
@@ -270,11 +273,11 @@ async fn are_given_certificates(world: World, before: Start, mode: SecurityMode)
     assert_no_trouble(&mut watches, &plan);
 }
 
-/// While the others are `Transitional`, a member can restart directly as `Required`, or go back to
-/// running without a secret.
+/// §2.10.4. While the others are `Transitional`, a member can restart directly as `Required`, or go
+/// back to running without a secret.
 #[test]
 #[ignore = "slow"]
-fn s2_10_4_nodes_of_every_kind_meet_while_some_are_transitional() {
+fn nodes_of_every_kind_meet_while_some_are_transitional() {
     check(seeds!(quick: 3, whole: 8), |world| async move {
         let (plan, _) = begin(&world, Start::Secret(SecurityMode::Transitional)).await;
         let mut watches: Vec<Watch> = nodes(&world).iter().map(Node::watch).collect();

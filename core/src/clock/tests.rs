@@ -479,8 +479,9 @@ fn a_stamp_comes_back_from_its_text_and_from_its_bytes() {
     }
 }
 
+/// §3.2.
 #[test]
-fn s3_2_the_bytes_of_stamps_sort_as_the_stamps_do() {
+fn the_bytes_of_stamps_sort_as_the_stamps_do() {
     let stamps = ascending_stamps();
     assert!(stamps.is_sorted_by(|one, next| one < next && one.to_bytes() < next.to_bytes()));
 

@@ -141,8 +141,9 @@ mod tests {
         work
     }
 
+    /// §5.9.5.
     #[test]
-    fn s5_9_5_a_call_that_is_set_aside_is_open_and_a_download_is_not() {
+    fn a_call_that_is_set_aside_is_open_and_a_download_is_not() {
         let mut connection = connection(Side::Dialer);
         connection.keep_unsent();
         connection.request(NOW, Request::new("s", "m", Fingerprint::new(1), Body::EMPTY)).unwrap();
@@ -155,8 +156,9 @@ mod tests {
         assert_eq!(work(&[facts(&connection)]).connections, Connections::Busy);
     }
 
+    /// §5.9.5.
     #[test]
-    fn s5_9_5_the_link_with_the_most_left_to_do_decides_and_a_stranger_counts_apart() {
+    fn the_link_with_the_most_left_to_do_decides_and_a_stranger_counts_apart() {
         let dialled = connection(Side::Dialer);
         let dialing = facts(&dialled);
         let greeting = LinkFacts { has_stream: true, ..dialing };

@@ -66,8 +66,9 @@ pub fn idle_status() -> Status {
 mod tests {
     use super::*;
 
+    /// §5.9.5.
     #[test]
-    fn s5_9_5_a_subscription_is_idle_2_s_after_a_read_unless_more_may_come() {
+    fn a_subscription_is_idle_2_s_after_a_read_unless_more_may_come() {
         let second = |count| Instant::ZERO + Duration::from_secs(count);
         let quiet = Subscription {
             read_at: second(5),

@@ -90,8 +90,9 @@ mod tests {
     use super::SilenceStep::{Ping, TestDial};
     use super::*;
 
+    /// §5.8.3.
     #[test]
-    fn s5_8_3_only_a_dial_that_overtakes_the_ping_replaces_a_connection() {
+    fn only_a_dial_that_overtakes_the_ping_replaces_a_connection() {
         let at = |ms| Instant::ZERO + Duration::from_millis(ms);
         let mut silence = Silence::default();
         silence.expect_answer(at(0));

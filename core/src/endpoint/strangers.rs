@@ -102,15 +102,17 @@ mod tests {
         strangers
     }
 
+    /// §5.7.8.
     #[test]
-    fn s5_7_8_one_host_is_let_in_an_eighth_of_the_way() {
+    fn one_host_is_let_in_an_eighth_of_the_way() {
         assert_eq!(let_in(4_096, 1, 0).len(), 512);
         assert_eq!(let_in(4_096, 1, 1_000).len(), 512, "whoever else is there");
         assert_eq!(let_in(16, 1, 0).len(), 8);
     }
 
+    /// §5.7.8.
     #[test]
-    fn s5_7_8_strangers_from_everywhere_leave_half_to_those_that_are_known() {
+    fn strangers_from_everywhere_leave_half_to_those_that_are_known() {
         let strangers = let_in(256, 100, 0);
         assert_eq!(strangers.len(), 128);
         for number in 0..100 {

@@ -84,8 +84,9 @@ impl Table {
     }
 }
 
+/// §4.9.5.
 #[test]
-fn s4_9_5_the_later_run_stays_then_the_lower_diallers_then_the_newer() {
+fn the_later_run_stays_then_the_lower_diallers_then_the_newer() {
     // Each row has a description, the local id, whether this node dials the first connection, the
     // peer's epoch on each of the two connections, and whether the first connection stays.
     for (why, local, is_dialed, epochs, stays) in [
@@ -108,8 +109,9 @@ fn s4_9_5_the_later_run_stays_then_the_lower_diallers_then_the_newer() {
     }
 }
 
+/// §4.9.5.
 #[test]
-fn s4_9_5_a_dial_to_where_the_peer_no_longer_is_loses_to_a_connection() {
+fn a_dial_to_where_the_peer_no_longer_is_loses_to_a_connection() {
     let mut table = Table::of(1);
     let dial = table.dial(Destination::new(addr(7), Some(PEER)));
     let accepted = table.accept(2, &hello(2, 5));
@@ -117,8 +119,9 @@ fn s4_9_5_a_dial_to_where_the_peer_no_longer_is_loses_to_a_connection() {
     assert_eq!(table.closes(), [(dial, Close::Superseded)]);
 }
 
+/// §4.9.5.
 #[test]
-fn s4_9_5_a_hello_of_another_run_takes_no_calls() {
+fn a_hello_of_another_run_takes_no_calls() {
     let mut table = Table::of(1);
     table.publish(&Event::Joined(member(5)));
     let held = table.accept(2, &hello(2, 5));
@@ -136,8 +139,9 @@ fn s4_9_5_a_hello_of_another_run_takes_no_calls() {
     assert_eq!(table.route(PEER), None, "the displaced run has no calls, although it is later");
 }
 
+/// §4.9.5.
 #[test]
-fn s4_9_5_a_copied_hello_takes_no_calls() {
+fn a_copied_hello_takes_no_calls() {
     for is_connected in [false, true] {
         let mut table = Table::of(1);
         table.publish(&Event::Joined(member(5)));
@@ -150,10 +154,10 @@ fn s4_9_5_a_copied_hello_takes_no_calls() {
     }
 }
 
-/// A restarted node has a lower epoch because its clock is behind. Its table request is answered on
-/// its own connection, although that of its previous run still seems open.
+/// §4.9.5. A restarted node has a lower epoch because its clock is behind. Its table request is
+/// answered on its own connection, although that of its previous run still seems open.
 #[test]
-fn s4_9_5_an_answer_goes_back_over_the_connection_of_the_run_that_asked() {
+fn an_answer_goes_back_over_the_connection_of_the_run_that_asked() {
     let mut table = Table::of(1);
     table.publish(&Event::Joined(member(5)));
     let [held, behind] = [5, 4].map(|epoch| table.accept(2, &hello(2, epoch)));
@@ -164,8 +168,9 @@ fn s4_9_5_an_answer_goes_back_over_the_connection_of_the_run_that_asked() {
     assert_eq!(table.dial(asker(Some(4))), behind, "the end of one run is not that of another");
 }
 
+/// §4.9.5.
 #[test]
-fn s4_9_5_a_dial_that_reaches_somebody_else_fails_and_backs_off() {
+fn a_dial_that_reaches_somebody_else_fails_and_backs_off() {
     let seed = Destination::new(addr(1), None);
     let guest = PeerHello { is_guest: true, ..hello(2, 5) };
     for (target, peer, may_gossip, text) in [
@@ -215,8 +220,9 @@ fn a_run_that_is_back_before_its_death_is_published_is_still_held() {
     assert_eq!(table.route(PEER), None);
 }
 
+/// §5.7.8.
 #[test]
-fn s5_7_8_the_stranger_that_is_idle_longest_gives_way_and_no_member_does() {
+fn the_stranger_that_is_idle_longest_gives_way_and_no_member_does() {
     let mut table = Table::of(1);
     table.publish(&Event::Joined(member(5)));
     let of_member = table.accept(2, &hello(2, 5));
@@ -231,8 +237,9 @@ fn s5_7_8_the_stranger_that_is_idle_longest_gives_way_and_no_member_does() {
     assert_eq!((table.len(), table.route(PEER)), (9, Some(of_member)));
 }
 
+/// §4.15.1.
 #[test]
-fn s4_15_1_lifelines_are_dialled_but_not_during_a_backoff() {
+fn lifelines_are_dialled_but_not_during_a_backoff() {
     let mut table = Table::of(1);
     assert!(!table.keep(NOW, &[to(2)]));
     let first = table.route(PEER).expect("it is dialled");
@@ -270,8 +277,9 @@ fn join(endpoint: &mut Endpoint<RustCrypto>, seed: SocketAddr) {
     endpoint.handle_report(at(0), Report::Seeds([seed].into()));
 }
 
+/// §2.6.
 #[test]
-fn s2_6_an_endpoint_with_a_seal_announces_its_key_and_hears_nothing_in_clear() {
+fn an_endpoint_with_a_seal_announces_its_key_and_hears_nothing_in_clear() {
     let mut endpoint = sealed(1);
     let key = endpoint.seal_mut().map(|seal| seal.key_in_use().to_string());
     assert_eq!(endpoint.membership().local().metadata.get(KEY_ID_KEY), key.as_deref());
@@ -280,8 +288,9 @@ fn s2_6_an_endpoint_with_a_seal_announces_its_key_and_hears_nothing_in_clear() {
     assert_eq!(endpoint.handle_datagram(at(0), addr(2), &mut [1; 64]), Err(Refusal::Plain));
 }
 
+/// §2.8.
 #[test]
-fn s2_8_no_datagram_leaves_without_randomness() {
+fn no_datagram_leaves_without_randomness() {
     // Node 1 learns of node 2 over a connection that it has accepted.
     let [mut near, mut far] = [1, 2].map(sealed);
     join(&mut far, addr(1));
@@ -312,8 +321,9 @@ fn s2_8_no_datagram_leaves_without_randomness() {
     assert_eq!(sealed, outputs.len() as u64 - 3);
 }
 
+/// §4.8.
 #[test]
-fn s4_8_a_dial_comes_before_its_gossip_and_its_end_backs_off() {
+fn a_dial_comes_before_its_gossip_and_its_end_backs_off() {
     let mut endpoint = sealed(1);
     let seed = Destination::new(addr(2), None);
     let mut buf = Vec::new();

@@ -91,8 +91,9 @@ mod tests {
         })
     }
 
+    /// §5.9.5.
     #[test]
-    fn s5_9_5_a_leaver_takes_only_greater_records() {
+    fn a_leaver_takes_only_greater_records() {
         let mut view = view();
         for (record, expected) in [
             (run(2, 5, State::Left), &["left"][..]),
@@ -131,8 +132,9 @@ mod tests {
         assert!(refused >= whole.len() - 2);
     }
 
+    /// §5.15.6.
     #[test]
-    fn s5_15_6_flag_4_marks_an_isolated_source_and_changes_no_view() {
+    fn flag_4_marks_an_isolated_source_and_changes_no_view() {
         let mut chunk = changes(&[]);
         assert!(!is_isolated(&chunk));
         mark_isolated(&mut chunk);

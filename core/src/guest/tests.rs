@@ -32,8 +32,9 @@ fn folded(before: &Snapshot, events: &[Event]) -> Vec<Member> {
     members.into_values().collect()
 }
 
+/// §5.15.3.
 #[test]
-fn s5_15_3_a_view_is_sent_in_chunks_and_is_there_when_the_last_has_come() {
+fn a_view_is_sent_in_chunks_and_is_there_when_the_last_has_come() {
     for count in [0, 1, 62, 63, 64, 200] {
         let received = view_of(member(1), (2..2 + count).map(|id| member(id % 200 + 2)).collect());
         let mut view = View::new(member(0));
@@ -52,8 +53,9 @@ fn s5_15_3_a_view_is_sent_in_chunks_and_is_there_when_the_last_has_come() {
     }
 }
 
+/// §5.15.4.
 #[test]
-fn s5_15_4_changes_are_emitted_as_a_member_would_hear_them() {
+fn changes_are_emitted_as_a_member_would_hear_them() {
     let mut view = View::new(member(0));
     hear(&mut view, &view_of(member(1), vec![member(2), member(3)]));
     let suspect = Member { state: State::Suspect, ..member(2) };
@@ -87,8 +89,9 @@ fn s5_15_4_changes_are_emitted_as_a_member_would_hear_them() {
     assert_eq!(view.snapshot().live(), 1);
 }
 
+/// §5.15.5.
 #[test]
-fn s5_15_5_the_view_of_the_next_source_replaces_that_of_the_one_before() {
+fn the_view_of_the_next_source_replaces_that_of_the_one_before() {
     let mut view = View::new(member(0));
     hear(&mut view, &view_of(member(1), vec![member(2), member(3)]));
     view.lose_source();
@@ -130,8 +133,9 @@ fn whatever_comes_the_view_stays_whole() {
     assert_eq!(view.handle_chunk(Now::default(), &later).expect("it is skipped").len(), 3);
 }
 
+/// §5.15.3.
 #[test]
-fn s5_15_3_the_latest_deaths_are_sent_with_their_causes_and_ages() {
+fn the_latest_deaths_are_sent_with_their_causes_and_ages() {
     let now = Now::default();
     let death = Death::new(Cause::Refused, [NodeId::new(1)]);
     let mut source = view_of(member(1), vec![member(2)]);

@@ -122,8 +122,9 @@ fn open(by: &mut Seal<RustCrypto>, datagram: &[u8], secs: u64) -> Result<Opened,
     by.open(at(secs), &mut datagram.to_vec())
 }
 
+/// §2.6.
 #[test]
-fn s2_6_a_payload_comes_out_as_it_went_in() {
+fn a_payload_comes_out_as_it_went_in() {
     let mut one = node(1, 0);
     let mut two = node(2, 0);
     for len in [0, 1, 15, 16, 17, 1_334] {
@@ -141,9 +142,9 @@ fn s2_6_a_payload_comes_out_as_it_went_in() {
     assert_eq!((one.stats().sealed, two.stats().opened), (6, 6));
 }
 
-/// The bytes of one datagram, so that two implementations agree.
+/// §2.6. The bytes of one datagram, so that two implementations agree.
 #[test]
-fn s2_6_the_vector_is_what_it_was() {
+fn the_vector_is_what_it_was() {
     let mut one = node(1, 0);
     let mut datagram = payload(1, 1, 4);
     assert!(one.seal(NodeId::new(2), &mut datagram));
@@ -154,8 +155,9 @@ fn s2_6_the_vector_is_what_it_was() {
 const VECTOR: &str = "8133caf16c01000000013000e8084c10eee5f8ceaa2631f7ea3fcbe3ac833e9895e13667212b4\
                       9b6ef59d0e9221a5f4dd35260e10c0b1f87875cf0c4932ebf";
 
+/// §2.6.
 #[test]
-fn s2_6_no_bit_may_change_and_no_byte_be_missing() {
+fn no_bit_may_change_and_no_byte_be_missing() {
     let mut one = node(1, 0);
     let mut two = node(2, 0);
     let datagram = sealed(&mut one, 2, 1);
@@ -172,8 +174,9 @@ fn s2_6_no_bit_may_change_and_no_byte_be_missing() {
     assert!(open(&mut two, &datagram, 1).is_ok(), "forgeries do not use the counter up");
 }
 
+/// §2.6.
 #[test]
-fn s2_6_a_datagram_is_for_one_node_of_one_cluster() {
+fn a_datagram_is_for_one_node_of_one_cluster() {
     let mut one = node(1, 0);
     let mut two = node(2, 0);
     let mut three = node(3, 0);
@@ -187,8 +190,9 @@ fn s2_6_a_datagram_is_for_one_node_of_one_cluster() {
     assert_eq!(open(&mut two, &[], 1), Err(Refusal::Plain));
 }
 
+/// §2.9.
 #[test]
-fn s2_9_a_datagram_is_opened_once_and_a_replay_is_not_decrypted() {
+fn a_datagram_is_opened_once_and_a_replay_is_not_decrypted() {
     let mut one = node(1, 0);
     let mut two = node(2, 0);
     let datagrams: Vec<_> = (0..2_000).map(|_| sealed(&mut one, 2, 1)).collect();
@@ -206,8 +210,9 @@ fn s2_9_a_datagram_is_opened_once_and_a_replay_is_not_decrypted() {
     assert_eq!(two.stats().replayed, 2_000);
 }
 
+/// §2.9.
 #[test]
-fn s2_9_what_was_sealed_before_this_run_proves_nothing() {
+fn what_was_sealed_before_this_run_proves_nothing() {
     let mut one = node(1, 0);
     let recorded = sealed(&mut one, 2, 5);
     let mut restarted = node(2, 10);
@@ -223,8 +228,9 @@ fn s2_9_what_was_sealed_before_this_run_proves_nothing() {
     assert_eq!(restarted.crypto().opened.get(), decrypted);
 }
 
+/// §2.9.
 #[test]
-fn s2_9_an_old_stamp_proves_nothing_until_a_ping_is_answered() {
+fn an_old_stamp_proves_nothing_until_a_ping_is_answered() {
     let mut one = node(1, 0);
     let mut two = node(2, 0);
     let behind = sealed(&mut one, 2, 10);
@@ -240,9 +246,10 @@ fn s2_9_an_old_stamp_proves_nothing_until_a_ping_is_answered() {
     }
 }
 
+/// §2.9.
 #[test]
 #[ignore = "slow"]
-fn s2_9_what_is_forgotten_is_not_a_way_in() {
+fn what_is_forgotten_is_not_a_way_in() {
     let mut two = node(2, 0);
     let mut first = node(1, 0);
     let recorded = sealed(&mut first, 2, 1);
@@ -261,8 +268,9 @@ fn s2_9_what_is_forgotten_is_not_a_way_in() {
     assert!(!replayed.is_proven(), "nobody remembers it, so it proves nothing");
 }
 
+/// §2.8.
 #[test]
-fn s2_8_a_session_ends_with_time_with_a_clock_that_jumps_and_with_its_counter() {
+fn a_session_ends_with_time_with_a_clock_that_jumps_and_with_its_counter() {
     let mut one = node(1, 0);
     assert!(!one.poll_random(at(599)));
     assert!(one.poll_random(at(600)));
@@ -282,8 +290,9 @@ fn s2_8_a_session_ends_with_time_with_a_clock_that_jumps_and_with_its_counter() 
     assert!(!one.seal(NodeId::new(2), &mut datagram) && datagram.is_empty());
 }
 
+/// §2.8.
 #[test]
-fn s2_8_runs_that_share_an_epoch_and_a_clock_share_no_session() {
+fn runs_that_share_an_epoch_and_a_clock_share_no_session() {
     let mut twins = [node_of(CLUSTER, 1, 0, 1), node_of(CLUSTER, 1, 0, 2)];
     let [a, b] = &mut twins;
     let a = sealed(a, 2, 1);
@@ -293,8 +302,9 @@ fn s2_8_runs_that_share_an_epoch_and_a_clock_share_no_session() {
     assert!(open(&mut two, &a, 1).is_ok() && open(&mut two, &b, 1).is_ok());
 }
 
+/// §2.8.
 #[test]
-fn s2_8_without_a_session_nothing_is_sent() {
+fn without_a_session_nothing_is_sent() {
     let crypto = RustCrypto::default();
     let mut one = Seal::new(crypto, CLUSTER, NodeId::new(1), &SECRET, stamp(0));
     let mut datagram = payload(1, 1, 20);
@@ -302,8 +312,9 @@ fn s2_8_without_a_session_nothing_is_sent() {
     assert!(datagram.is_empty(), "what is not sealed does not leave");
 }
 
+/// §2.7.
 #[test]
-fn s2_7_keys_are_changed_without_a_gap() {
+fn keys_are_changed_without_a_gap() {
     let mut one = node(1, 0);
     let mut two = node(2, 0);
     let old = one.key_in_use();
@@ -324,8 +335,9 @@ fn s2_7_keys_are_changed_without_a_gap() {
     assert_eq!(open(&mut one, &datagram, 1), Err(Refusal::UnknownKey(old)));
 }
 
+/// §2.7.
 #[test]
-fn s2_7_a_key_that_comes_back_brings_no_replays() {
+fn a_key_that_comes_back_brings_no_replays() {
     let mut one = node(1, 0);
     let mut two = node(2, 0);
     let recorded = sealed(&mut one, 2, 1);
@@ -338,8 +350,9 @@ fn s2_7_a_key_that_comes_back_brings_no_replays() {
     assert!(!open(&mut two, &recorded, 2).unwrap().is_proven());
 }
 
+/// §2.9.
 #[test]
-fn s2_9_3_a_stamp_under_a_removed_key_does_not_touch_other_keys() {
+fn a_stamp_under_a_removed_key_does_not_touch_other_keys() {
     let mut thief = node(1, 0);
     let mut two = node(2, 0);
     let mut three = node(3, 0);
@@ -354,8 +367,9 @@ fn s2_9_3_a_stamp_under_a_removed_key_does_not_touch_other_keys() {
     assert!(open(&mut two, &sealed(&mut three, 2, 2), 2).unwrap().is_proven());
 }
 
+/// §2.7.
 #[test]
-fn s2_7_a_keyring_has_an_end() {
+fn a_keyring_has_an_end() {
     let mut one = node(1, 0);
     for key in (101..).take(KEYS_MAX - 1) {
         one.install(&[key; 32]).unwrap();
@@ -375,10 +389,10 @@ fn a_session_has_one_sender() {
     assert_eq!(open(&mut two, &datagram, 1), Err(Refusal::Malformed));
 }
 
-/// The window against a set of all counters that were taken, in orders drawn from seeds.
+/// §2.9. The window against a set of all counters that were taken, in orders drawn from seeds.
 #[test]
 #[ignore = "slow"]
-fn s2_9_the_window_takes_each_counter_once() {
+fn the_window_takes_each_counter_once() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
         let mut window = ReplayWindow::new();

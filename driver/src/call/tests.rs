@@ -89,9 +89,9 @@ fn node(runtime: &Arc<FakeRuntime>) -> Node {
     node
 }
 
-/// The deeper a call is, the more of the request budget it may use.
+/// §5.12.3. The deeper a call is, the more of the request budget it may use.
 #[test]
-fn s5_12_3_a_handlers_call_is_one_deeper_than_its_own() {
+fn a_handlers_call_is_one_deeper_than_its_own() {
     let runtime = Arc::<FakeRuntime>::default();
     let node = node(&runtime);
     let client = node.client::<Water>(1);

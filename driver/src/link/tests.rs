@@ -242,9 +242,10 @@ fn a_request_is_handed_on_and_its_answer_comes_back() {
     assert!(Arc::ptr_eq(&link, &again));
 }
 
-/// The hello names node 1. It is accepted with node 1's certificate, and refused with node 9's.
+/// §5.14.3. The hello names node 1. It is accepted with node 1's certificate, and refused with node
+/// 9's.
 #[test]
-fn s5_14_3_a_hello_with_another_id_than_the_certificate_ends_the_connection() {
+fn a_hello_with_another_id_than_the_certificate_ends_the_connection() {
     for (proven, is_taken) in [(1, true), (9, false)] {
         let pair = Pair::default();
         let to = Destination::new(addr(2), Some(NodeId::new(2)));

@@ -228,8 +228,9 @@ impl Refusals {
 mod tests {
     use super::*;
 
+    /// §5.13.3.
     #[test]
-    fn s5_13_3_a_reason_says_whose_certificate_is_wrong() {
+    fn a_reason_says_whose_certificate_is_wrong() {
         for (error, reason) in [
             (CertificateError::Expired.into(), RefusalReason::PeerExpired),
             (CertificateError::BadSignature.into(), RefusalReason::PeerInvalid),

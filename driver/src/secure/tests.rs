@@ -49,10 +49,10 @@ fn started(
     Ok(made?.expect("it has a secret"))
 }
 
-/// The bytes of one datagram: those of the test of the same name in `core::seal`, which uses
+/// §2.6. The bytes of one datagram: those of the test of the same name in `core::seal`, which uses
 /// another implementation of the algorithms.
 #[test]
-fn s2_6_the_vector_is_what_it_was() {
+fn the_vector_is_what_it_was() {
     let wall = WallTime::from_nanos(1_800_000_000_000_000_000);
     let now = Now { mono: Instant::ZERO, wall };
     let id = NodeId::new(1);
@@ -200,8 +200,9 @@ fn send(ends: &mut Ends, data: &[u8]) -> Result<Vec<u8>, (Option<String>, Option
     Err((near, far))
 }
 
+/// §5.13.1.
 #[test]
-fn s5_13_1_bytes_arrive_whole_through_a_narrow_pipe() {
+fn bytes_arrive_whole_through_a_narrow_pipe() {
     let one = security(1);
     let two = security(1);
     for len in [1, 1_000, 16_384, 16_385, 300_000] {
@@ -210,8 +211,9 @@ fn s5_13_1_bytes_arrive_whole_through_a_narrow_pipe() {
     }
 }
 
+/// §5.13.3.
 #[test]
-fn s5_13_3_another_secret_is_named_at_both_ends() {
+fn another_secret_is_named_at_both_ends() {
     for other in [security(2), security_of("another", 1)] {
         let one = security(1);
         let (near, far) = send(&mut connect(&one, &other), b"hello").expect_err("other keys");
@@ -223,8 +225,9 @@ fn s5_13_3_another_secret_is_named_at_both_ends() {
     }
 }
 
+/// §5.13.3.
 #[test]
-fn s5_13_3_a_peer_that_does_not_encrypt_is_named() {
+fn a_peer_that_does_not_encrypt_is_named() {
     let one = security(1);
     for (said, wanted) in [
         (&b"\xc7hinwag\n0000000000000000"[..], "does not encrypt"),
@@ -251,8 +254,9 @@ fn s5_13_3_a_peer_that_does_not_encrypt_is_named() {
     assert_eq!(one.refusals(), reasons.map(|reason| (reason, 2)).into());
 }
 
+/// §5.13.4.
 #[test]
-fn s5_13_4_an_end_without_notice_is_an_error() {
+fn an_end_without_notice_is_an_error() {
     let one = security(1);
     let two = security(1);
     let (near, mut far) = connect(&one, &two);
@@ -280,9 +284,10 @@ fn s5_13_4_an_end_without_notice_is_an_error() {
     assert!(end.contains("cut off"), "{end}");
 }
 
-/// Corrupts one byte per exchange, at every seventh offset. Each corrupted exchange must fail.
+/// §5.13. Corrupts one byte per exchange, at every seventh offset. Each corrupted exchange must
+/// fail.
 #[test]
-fn s5_13_a_flipped_bit_gives_no_bytes() {
+fn a_flipped_bit_gives_no_bytes() {
     let one = security(1);
     let two = security(1);
     let mut flipped = 0;
@@ -304,9 +309,9 @@ fn s5_13_a_flipped_bit_gives_no_bytes() {
     assert!(flipped > 50, "{flipped} exchanges had a flipped bit");
 }
 
-/// Two nodes can connect while they are at most one step apart in a key rotation.
+/// §5.13.2. Two nodes can connect while they are at most one step apart in a key rotation.
 #[test]
-fn s5_13_2_keys_change_in_any_order() {
+fn keys_change_in_any_order() {
     let new = Secret::from_bytes([2; 32]);
     // Stage 0 installs the new key, stage 1 uses it, and stage 2 removes the old key.
     let stage = |stage: u8| {

@@ -47,8 +47,9 @@ async fn restart(cluster: &mut Cluster, index: usize, more: &[&str]) {
     cluster.start_with(id, &addr, &[seed], more).await;
 }
 
+/// §2.10.5.
 #[tokio::test]
-async fn s2_10_5_running_processes_are_given_a_secret_and_change_it() {
+async fn running_processes_are_given_a_secret_and_change_it() {
     let folder = tempfile::tempdir().expect("a folder");
     let first = new_secret(folder.path(), "first.key");
     let mut cluster = Cluster::patient(3).await;
@@ -101,10 +102,10 @@ fn arguments(authority: &Authority, id: u64) -> [String; 8] {
     ["--cert", &cert, "--key", &key, "--ca", &roots, "--domain", "example.org"].map(String::from)
 }
 
-/// Each process restarts with a certificate, is told to require certificates, and then restarts
-/// with that requirement in place.
+/// §5.14.7. Each process restarts with a certificate, is told to require certificates, and then
+/// restarts with that requirement in place.
 #[tokio::test]
-async fn s5_14_7_running_processes_are_given_certificates() {
+async fn running_processes_are_given_certificates() {
     let folder = tempfile::tempdir().expect("a folder");
     let authority = Authority::new("chinwag", 1..=3);
     let secret = new_secret(folder.path(), "cluster.key");

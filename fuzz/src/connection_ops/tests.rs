@@ -11,9 +11,10 @@ const INPUT_LEN: usize = 1_000;
 /// The bits of a configuration that lower the limits on message length, stream memory and methods.
 const LIMITS: u8 = 0b10_1010;
 
+/// §5.12.10.
 #[test]
 #[ignore = "slow"]
-fn s5_12_10_random_calls_end_once_and_their_chunks_arrive_in_order() {
+fn random_calls_end_once_and_their_chunks_arrive_in_order() {
     let mut counts = [0; 3];
     for seed in 0..SEEDS {
         println!("seed {seed}");

@@ -5,9 +5,10 @@
 use chinwag_core::rng::Rng;
 use chinwag_fuzz::channel;
 
+/// §5.6.2.
 #[test]
 #[ignore = "slow"]
-fn s5_6_2_a_message_begins_once_and_in_order_or_its_loss_is_reported() {
+fn a_message_begins_once_and_in_order_or_its_loss_is_reported() {
     let _turn = crate::turn();
     let mut stories = [0; 4];
     for seed in 0..300 {

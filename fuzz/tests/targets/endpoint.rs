@@ -23,16 +23,18 @@ fn stories(kind: u8, count: u64, words: usize) -> [u64; 4] {
     sums
 }
 
+/// §4.9.5.
 #[test]
 #[ignore = "slow"]
-fn s4_9_5_whatever_a_table_is_told_calls_go_to_the_held_run() {
+fn whatever_a_table_is_told_calls_go_to_the_held_run() {
     let reached = stories(0, 500, 200);
     assert!(reached[..3].iter().all(|stories| *stories > 50), "{reached:?}");
 }
 
+/// §4.9.5.
 #[test]
 #[ignore = "slow"]
-fn s4_9_5_endpoints_heal_and_answer_each_other() {
+fn endpoints_heal_and_answer_each_other() {
     let [superseded, wrong_peers, _, answers] = stories(1, 40, 24);
     assert!(superseded.min(wrong_peers).min(answers) > 4, "{superseded}, {wrong_peers}, {answers}");
 }

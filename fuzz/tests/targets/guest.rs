@@ -3,9 +3,10 @@
 use chinwag_core::rng::Rng;
 use chinwag_fuzz::guest::{Certificate, run, run_with};
 
+/// §5.19.
 #[test]
 #[ignore = "slow"]
-fn s5_19_random_frames_of_a_guest_change_nothing() {
+fn random_frames_of_a_guest_change_nothing() {
     let _turn = crate::turn();
     for seed in 0..3 {
         let mut rng = Rng::new(seed);
@@ -17,9 +18,10 @@ fn s5_19_random_frames_of_a_guest_change_nothing() {
     }
 }
 
+/// §5.19.
 #[test]
 #[ignore = "slow"]
-fn s5_19_frames_that_change_the_cluster_do_so_only_with_a_members_certificate() {
+fn frames_that_change_the_cluster_do_so_only_with_a_members_certificate() {
     let _turn = crate::turn();
 
     // Each input has the peer's id, the node and the guest flag, and then a stamp and a frame.

@@ -8,9 +8,10 @@ use chinwag_fuzz::{allocated, tls_stream};
 const STORY_LEN: usize = 240;
 const STORIES: u64 = 300;
 
+/// §5.13.
 #[test]
 #[ignore = "slow"]
-fn s5_13_whatever_a_peer_sends_it_is_read_refused_or_an_end() {
+fn whatever_a_peer_sends_it_is_read_refused_or_an_end() {
     let _turn = crate::turn();
     let (mut whole, mut changed, mut held) = (0, 0, 0);
     for seed in 0..STORIES {

@@ -55,8 +55,9 @@ fn roles_in_events(watch: &mut Watch, member: NodeId) -> Vec<String> {
     std::iter::from_fn(|| watch.try_next()).filter_map(describe).collect()
 }
 
+/// §4.13.
 #[test]
-fn s4_13_updated_follows_a_recovery_exactly_if_the_metadata_differs() {
+fn updated_follows_a_recovery_exactly_if_the_metadata_differs() {
     for changes_role in [true, false] {
         check(0..1, move |world| async move {
             world.spare_hosts(1);

@@ -69,9 +69,10 @@ impl Reports {
     async fn read(&self) {}
 }
 
+/// §5.5.13.
 #[test]
 #[ignore = "slow"]
-fn s5_5_13_a_call_does_not_use_all_its_attempts_in_a_data_centre_that_has_an_outage() {
+fn a_call_does_not_use_all_its_attempts_in_a_data_centre_that_has_an_outage() {
     let cases = [
         case::<&[&str]>("equal sizes", [0], &["a", "b", "b", "b", "c", "c", "c"]),
         case("the larger remote one", [1], &["a", "b", "b", "b", "c"]),
@@ -96,9 +97,9 @@ fn s5_5_13_a_call_does_not_use_all_its_attempts_in_a_data_centre_that_has_an_out
     });
 }
 
-/// The remote member gets its own quarter of the calls, and the quarter that is retried.
+/// §5.5.13. The remote member gets its own quarter of the calls, and the quarter that is retried.
 #[test]
-fn s5_5_13_a_retry_in_another_data_centre_takes_no_turn_from_the_healthy_members() {
+fn a_retry_in_another_data_centre_takes_no_turn_from_the_healthy_members() {
     check(0..1, |world| async move {
         let nodes = placed(&world, &["a", "a", "a", "a", "b"]).await;
         nodes[1].add_service(OtherDelay).expect("added");

@@ -304,9 +304,10 @@ fn check_one_burst(work: Work, len: usize, mbit: usize, round_trip_ms: u64) {
     check(0..1, move |world| async move { Run::start(world, plan).await.work().await });
 }
 
+/// §5.12.6.
 #[test]
 #[ignore = "slow"]
-fn s5_12_6_one_stream_fills_the_link_whatever_its_chunks() {
+fn one_stream_fills_the_link_whatever_its_chunks() {
     for len in [16 * KIB, 32 * KIB, 64 * KIB, 128 * KIB, 256 * KIB, MIB] {
         for (mbit, round_trip_ms) in [(20, 50), (100, 40), (100, 150), (1_000, 10)] {
             check_one_burst(Work::Upload, len, mbit, round_trip_ms);

@@ -54,8 +54,9 @@ fn the_macros_set_the_constant_and_change_no_fingerprint() {
     assert_eq!(stream_fingerprint::<FeedFollow>(), stream_fingerprint::<PlainFeedFollow>());
 }
 
+/// §5.17.
 #[test]
-fn s5_17_only_the_default_timeout_does_not_apply() {
+fn only_the_default_timeout_does_not_apply() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 2).await;
         let direct = || nodes[0].client::<Feed>(2);
@@ -87,8 +88,9 @@ fn s5_17_only_the_default_timeout_does_not_apply() {
     });
 }
 
+/// §5.17.
 #[test]
-fn s5_17_a_loop_that_opens_a_failing_subscription_is_not_busy() {
+fn a_loop_that_opens_a_failing_subscription_is_not_busy() {
     check(0..1, |world| async move {
         let nodes = without_services(&world, 2).await;
         let node = &nodes[0];
@@ -123,8 +125,9 @@ impl ClosedFeed {
     async fn follow(&self, _ids: Outgoing<u64>) {}
 }
 
+/// §5.17.
 #[test]
-fn s5_17_a_loop_whose_handler_returns_at_once_is_not_busy() {
+fn a_loop_whose_handler_returns_at_once_is_not_busy() {
     check(0..1, |world| async move {
         let nodes = world.cluster(2, |node: &Node| node.add_service(ClosedFeed)).await;
         for member in [1, 2] {

@@ -36,8 +36,9 @@ async fn assert_moves(
     assert_eq!(end_within(world, secs(4), call).await, None);
 }
 
+/// §5.17.
 #[test]
-fn s5_17_it_follows_a_service_that_is_added_and_removed() {
+fn it_follows_a_service_that_is_added_and_removed() {
     // The caller is the first owner, the second one, another member, and a guest.
     for caller in 0..4 {
         check(0..1, move |world| async move {
@@ -70,8 +71,9 @@ impl OldFeed {
     async fn poll(&self) {}
 }
 
+/// §5.17.
 #[test]
-fn s5_17_it_ends_when_its_key_moves_to_an_owner_without_the_method() {
+fn it_ends_when_its_key_moves_to_an_owner_without_the_method() {
     check(0..1, |world| async move {
         let nodes = without_services(&world, 3).await;
         let client = nodes[0].balanced().by_key(key_ranking(&nodes[0], &[3, 2]));
@@ -86,8 +88,9 @@ fn s5_17_it_ends_when_its_key_moves_to_an_owner_without_the_method() {
     });
 }
 
+/// §5.17.
 #[test]
-fn s5_17_a_restart_moves_only_the_keys_of_its_member() {
+fn a_restart_moves_only_the_keys_of_its_member() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 3).await;
         let moving = nodes[0].balanced().by_key(key_ranking(&nodes[0], &[3, 2]));
@@ -109,8 +112,9 @@ fn s5_17_a_restart_moves_only_the_keys_of_its_member() {
     });
 }
 
+/// §5.17.
 #[test]
-fn s5_17_it_follows_the_members_of_its_group() {
+fn it_follows_the_members_of_its_group() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 3).await;
         let active = nodes[0].group(|member| !member.has("role", "spare"));
@@ -135,8 +139,9 @@ impl NeedyFeed {
     }
 }
 
+/// §5.17.
 #[test]
-fn s5_17_it_is_at_the_owner_only_while_that_takes_calls() {
+fn it_is_at_the_owner_only_while_that_takes_calls() {
     check(0..1, |world| async move {
         let nodes = without_services(&world, 3).await;
         nodes[2].add_service(Feed).expect("added");
@@ -166,8 +171,9 @@ fn s5_17_it_is_at_the_owner_only_while_that_takes_calls() {
     });
 }
 
+/// §5.17.
 #[test]
-fn s5_17_it_leaves_a_silent_owner_and_returns() {
+fn it_leaves_a_silent_owner_and_returns() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 3).await;
         let client = nodes[0].balanced().by_key(key_ranking(&nodes[0], &[2, 3]));
@@ -188,8 +194,9 @@ impl Interceptor for Shed {
     }
 }
 
+/// §5.17.
 #[test]
-fn s5_17_an_owner_that_refuses_only_real_calls_ends_it_at_most_once_a_second() {
+fn an_owner_that_refuses_only_real_calls_ends_it_at_most_once_a_second() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 3).await;
         nodes[1].add_interceptor(Role::Inbound, Shed);
@@ -204,8 +211,9 @@ fn s5_17_an_owner_that_refuses_only_real_calls_ends_it_at_most_once_a_second() {
     });
 }
 
+/// §5.17.
 #[test]
-fn s5_17_subscriptions_share_their_checks_which_end_with_the_last_one() {
+fn subscriptions_share_their_checks_which_end_with_the_last_one() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 2).await;
         let client = nodes[0].balanced().by_key(key_ranking(&nodes[0], &[2]));

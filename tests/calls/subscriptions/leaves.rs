@@ -9,8 +9,9 @@ async fn assert_leaves_at_once(world: &World, node: &Node) {
     assert!(took < millis(200), "{took:?}");
 }
 
+/// §5.17.
 #[test]
-fn s5_17_it_ends_at_the_leave_of_either_end() {
+fn it_ends_at_the_leave_of_either_end() {
     for leaver in [0, 1] {
         check(0..1, move |world| async move {
             let nodes = without_services(&world, 2).await;
@@ -34,8 +35,9 @@ fn s5_17_it_ends_at_the_leave_of_either_end() {
     }
 }
 
+/// §5.17.
 #[test]
-fn s5_17_it_ends_for_a_guest_and_for_the_leaver_itself() {
+fn it_ends_for_a_guest_and_for_the_leaver_itself() {
     check(0..1, |world| async move {
         world.spare_hosts(1);
         let nodes = with_feeds(&world, 1).await;
@@ -53,8 +55,9 @@ fn s5_17_it_ends_for_a_guest_and_for_the_leaver_itself() {
     });
 }
 
+/// §5.17.
 #[test]
-fn s5_17_it_lasts_until_the_announcement_and_cannot_be_opened_afterwards() {
+fn it_lasts_until_the_announcement_and_cannot_be_opened_afterwards() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 2).await;
         let node = &nodes[0];
@@ -82,8 +85,9 @@ fn s5_17_it_lasts_until_the_announcement_and_cannot_be_opened_afterwards() {
     });
 }
 
+/// §5.17.
 #[test]
-fn s5_17_a_caller_ends_it_if_only_the_caller_declares_it() {
+fn a_caller_ends_it_if_only_the_caller_declares_it() {
     for leaver in [0, 1] {
         check(0..1, move |world| async move {
             let nodes = world.cluster(2, |node: &Node| node.add_service(PlainFeed)).await;
@@ -94,8 +98,9 @@ fn s5_17_a_caller_ends_it_if_only_the_caller_declares_it() {
     }
 }
 
+/// §5.17.
 #[test]
-fn s5_17_a_leaver_ends_it_if_only_the_handler_declares_it() {
+fn a_leaver_ends_it_if_only_the_handler_declares_it() {
     check(0..1, |world| async move {
         let nodes = with_feeds(&world, 2).await;
         let client = PlainFeedClient(nodes[0].client(2).without_timeout());
@@ -124,8 +129,9 @@ impl Busy {
     }
 }
 
+/// §5.17.
 #[test]
-fn s5_17_a_full_window_and_chunks_in_both_directions_hold_no_leave() {
+fn a_full_window_and_chunks_in_both_directions_hold_no_leave() {
     for leaver in [0, 1] {
         check(0..1, move |world| async move {
             let nodes = world.cluster(2, |node: &Node| node.add_service(Busy)).await;

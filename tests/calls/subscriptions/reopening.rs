@@ -15,8 +15,9 @@ async fn follow_until_served(client: Balanced<Feed>) -> u64 {
     }
 }
 
+/// §5.5.8.
 #[test]
-fn s5_5_8_each_opening_asks_one_member_and_all_find_a_new_server_at_once() {
+fn each_opening_asks_one_member_and_all_find_a_new_server_at_once() {
     check_cases(0..2, &in_turn("has a key", [false, true]), |world, has_key| async move {
         let nodes = without_services(&world, 10).await;
         let all = nodes[0].balanced();
@@ -36,9 +37,9 @@ fn s5_5_8_each_opening_asks_one_member_and_all_find_a_new_server_at_once() {
     });
 }
 
-/// The members that refuse are near, so their answers come before the server's notice.
+/// §5.5.8. The members that refuse are near, so their answers come before the server's notice.
 #[test]
-fn s5_5_8_a_first_opening_finds_a_far_server_whose_notice_is_on_its_way() {
+fn a_first_opening_finds_a_far_server_whose_notice_is_on_its_way() {
     check_cases(0..3, &in_turn("server", 1..4), |world, server: u32| async move {
         let near = Vec::from_iter((0..4).filter(|host| *host != server));
         world.regions(&[("here", &near), ("there", &[server])], &[("here", "there", millis(120))]);

@@ -29,9 +29,10 @@ async fn all_hear_all(fleet: &mut Fleet) -> Vec<Vec<&'static str>> {
     earlier
 }
 
+/// §4.19.
 #[test]
 #[ignore = "slow"]
-fn s4_19_where_udp_is_blocked_nodes_say_so_and_use_connections() {
+fn where_udp_is_blocked_nodes_say_so_and_use_connections() {
     check(0..2, |world| async move {
         let mut fleet = Fleet::start(&world, Config::lan(), 6, 0).await;
         fleet.block_udp(&[]);
@@ -50,9 +51,10 @@ fn s4_19_where_udp_is_blocked_nodes_say_so_and_use_connections() {
     });
 }
 
+/// §4.19.2.
 #[test]
 #[ignore = "slow"]
-fn s4_19_2_one_node_without_udp_is_reached_by_members_that_have_not_probed_it() {
+fn one_node_without_udp_is_reached_by_members_that_have_not_probed_it() {
     check(0..1, |world| async move {
         let mut fleet = Fleet::start(&world, Config::lan(), 20, 0).await;
         fleet.block_udp(&[9]);
@@ -62,9 +64,10 @@ fn s4_19_2_one_node_without_udp_is_reached_by_members_that_have_not_probed_it() 
     });
 }
 
+/// §4.3.7.
 #[test]
 #[ignore = "slow"]
-fn s4_3_7_a_firewall_that_forgets_connections_kills_nobody() {
+fn a_firewall_that_forgets_connections_kills_nobody() {
     check(0..3, |world| async move {
         let config = Config { planes: Planes::StreamOnly, ..Config::lan() };
         let mut fleet = Fleet::start(&world, config, 5, 0).await;

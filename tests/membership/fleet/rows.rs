@@ -9,9 +9,10 @@ use chinwag_sim::{check, millis, secs};
 
 use super::pods::{Fleet, hold};
 
+/// §4.11.
 #[test]
 #[ignore = "slow"]
-fn s4_11_most_members_leave_at_once_and_none_is_declared_dead() {
+fn most_members_leave_at_once_and_none_is_declared_dead() {
     for (count, staying, spread) in [(12, 2, 0), (12, 2, 2), (40, 4, 0), (40, 4, 5)] {
         check(0..2, |world| async move {
             let mut fleet = Fleet::start(&world, Config::lan(), count, 0).await;
@@ -24,9 +25,10 @@ fn s4_11_most_members_leave_at_once_and_none_is_declared_dead() {
     }
 }
 
+/// §4.18.
 #[test]
 #[ignore = "slow"]
-fn s4_18_a_few_that_are_split_off_or_left_over_see_only_each_other() {
+fn a_few_that_are_split_off_or_left_over_see_only_each_other() {
     check(0..1, |world| async move {
         let mut fleet = Fleet::start(&world, Config::lan(), 60, 0).await;
         fleet.split(&[7, 30, 59]);
@@ -38,8 +40,9 @@ fn s4_18_a_few_that_are_split_off_or_left_over_see_only_each_other() {
     });
 }
 
+/// §4.11.7.
 #[test]
-fn s4_11_7_a_node_that_is_cut_off_leaves_at_once() {
+fn a_node_that_is_cut_off_leaves_at_once() {
     for cut_for in [12, 60] {
         check(0..1, |world| async move {
             let mut fleet = Fleet::start(&world, Config::lan(), 5, 0).await;
@@ -54,8 +57,9 @@ fn s4_11_7_a_node_that_is_cut_off_leaves_at_once() {
     }
 }
 
+/// §4.7.2.
 #[test]
-fn s4_7_2_a_node_that_restarts_learns_who_has_died_and_left() {
+fn a_node_that_restarts_learns_who_has_died_and_left() {
     check(0..3, |world| async move {
         let mut fleet = Fleet::start(&world, Config::lan(), 5, 0).await;
         fleet.vanish(&[4]);
@@ -70,9 +74,10 @@ fn s4_7_2_a_node_that_restarts_learns_who_has_died_and_left() {
     });
 }
 
+/// §4.9.13.
 #[test]
 #[ignore = "slow"]
-fn s4_9_13_a_suspended_host_brings_back_nobody_who_has_left() {
+fn a_suspended_host_brings_back_nobody_who_has_left() {
     // With the short lifetime, the tombstones expire before the new nodes start.
     for tombstone_lifetime in [secs(3_600), secs(40)] {
         check(0..2, |world| async move {

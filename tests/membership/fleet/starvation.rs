@@ -11,11 +11,11 @@ fn formed(seed: u64, count: u16) -> SharedCpu {
     host
 }
 
-/// Each member has as much CPU as one of 1,000 on two cores. Gossip about the fault briefly
+/// §4.4.2. Each member has as much CPU as one of 1,000 on two cores. Gossip about the fault briefly
 /// saturates the CPU, so the members of low priority miss their probes.
 #[test]
 #[ignore = "slow"]
-fn s4_4_2_a_fault_on_a_crowded_host_kills_no_other_member_and_is_over_in_15_seconds() {
+fn a_fault_on_a_crowded_host_kills_no_other_member_and_is_over_in_15_seconds() {
     for seed in 0..4 {
         let mut host = formed(seed, 200);
         host.share = Some(Duration::from_millis(2));
@@ -34,9 +34,10 @@ fn s4_4_2_a_fault_on_a_crowded_host_kills_no_other_member_and_is_over_in_15_seco
     }
 }
 
+/// §4.4.2.
 #[test]
 #[ignore = "slow"]
-fn s4_4_2_members_that_always_run_late_still_find_silent_ones_dead() {
+fn members_that_always_run_late_still_find_silent_ones_dead() {
     for (count, silent, seconds) in [(17, 1, 10), (60, 1, 20), (60, 40, 30)] {
         let mut host = formed(0, count);
         host.timer_delay = Duration::from_millis(120);

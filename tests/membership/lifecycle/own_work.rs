@@ -211,8 +211,9 @@ fn an_endless_series_of_messages_to_the_node_itself_does_not_hold_its_leave() {
     });
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_the_open_calls_of_a_node_to_itself_finish_before_its_run_ends() {
+fn the_open_calls_of_a_node_to_itself_finish_before_its_run_ends() {
     for count in [1, 2] {
         check(0..1, move |world| async move {
             let nodes = bare(&world, count).await;
@@ -233,8 +234,9 @@ fn s5_9_5_the_open_calls_of_a_node_to_itself_finish_before_its_run_ends() {
     }
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_guard_is_drained_only_after_the_open_calls_to_the_node_itself() {
+fn a_guard_is_drained_only_after_the_open_calls_to_the_node_itself() {
     check(0..1, |world| async move {
         let (node, _) = leaver(&world).await;
         let own = SourceClient(node.client(node.id()));
@@ -271,8 +273,9 @@ async fn run_with_last_save(world: &World, node: &Node) -> (u64, u64) {
     ((began_at - stop_at).as_secs(), (world.now() - stop_at).as_secs())
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_long_call_to_the_node_itself_delays_the_drain_for_a_third_of_its_time() {
+fn a_long_call_to_the_node_itself_delays_the_drain_for_a_third_of_its_time() {
     // The seconds of the call within the leave, of the wait for the drain, and of the leave.
     for (call, drain, leave) in [(4, 4, 7), (20, 10, 20), (600, 10, 30)] {
         for timeout in [Some(secs(3_600)), None] {
@@ -291,8 +294,9 @@ fn s5_9_5_a_long_call_to_the_node_itself_delays_the_drain_for_a_third_of_its_tim
     }
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_long_poll_of_the_node_itself_does_not_let_its_messages_delay_the_drain_further() {
+fn a_long_poll_of_the_node_itself_does_not_let_its_messages_delay_the_drain_further() {
     check(0..1, |world| async move {
         let (node, _) = leaver(&world).await;
         let own = SourceClient(node.client(node.id()).without_timeout());
@@ -317,8 +321,9 @@ fn s5_9_5_a_long_poll_of_the_node_itself_does_not_let_its_messages_delay_the_dra
     });
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_stream_to_the_node_itself_with_a_deadline_delays_the_drain_to_its_end() {
+fn a_stream_to_the_node_itself_with_a_deadline_delays_the_drain_to_its_end() {
     check(0..1, |world| async move {
         let (node, _) = leaver(&world).await;
         let own = SourceClient(node.client(node.id()).timeout(secs(60)));
@@ -329,8 +334,9 @@ fn s5_9_5_a_stream_to_the_node_itself_with_a_deadline_delays_the_drain_to_its_en
     });
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_endless_streams_and_loops_of_calls_to_the_node_itself_do_not_hold_its_leave() {
+fn endless_streams_and_loops_of_calls_to_the_node_itself_do_not_hold_its_leave() {
     check(0..1, |world| async move {
         let (node, _) = leaver(&world).await;
         let unlimited = SourceClient(node.client(node.id()).without_timeout());

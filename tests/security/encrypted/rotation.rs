@@ -124,9 +124,10 @@ fn take(step: Step, keys: Security<'_>, old: KeyId) {
     }
 }
 
+/// §2.7.
 #[test]
 #[ignore = "slow"]
-fn s2_7_restarts_pauses_and_guests_at_every_step_of_a_rotation() {
+fn restarts_pauses_and_guests_at_every_step_of_a_rotation() {
     check(0..3, |world| async move {
         let mut rotation = Rotation::begin(world.clone()).await;
         let old = keys(&rotation.nodes()[0]).key_in_use();
@@ -162,10 +163,10 @@ fn s2_7_restarts_pauses_and_guests_at_every_step_of_a_rotation() {
     });
 }
 
-/// Session salts last ten minutes. The test steps the clocks to make them expire at once.
+/// §2.9. Session salts last ten minutes. The test steps the clocks to make them expire at once.
 #[test]
 #[ignore = "slow"]
-fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() {
+fn with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() {
     for is_behind in [true, false] {
         check(0..2, |world| async move {
             let by = secs(120);
@@ -192,9 +193,10 @@ fn s2_9_with_a_clock_two_minutes_off_all_messages_arrive_after_one_round_trip() 
     }
 }
 
+/// §4.9.12.
 #[test]
 #[ignore = "slow"]
-fn s4_9_12_a_node_that_is_revoked_elsewhere_is_not_ready_and_says_why() {
+fn a_node_that_is_revoked_elsewhere_is_not_ready_and_says_why() {
     check(0..1, |world| async move {
         let authority = Authority::new("demo", 1..=3);
         // Start a separate cluster, because the simulator's oracles do not model evictions.

@@ -170,8 +170,9 @@ async fn growth(source: Source, service: Relay) -> usize {
     grown
 }
 
+/// §5.12.4.
 #[test]
-fn s5_12_4_a_queue_for_a_stuck_member_holds_no_more_than_the_parts_in_it() {
+fn a_queue_for_a_stuck_member_holds_no_more_than_the_parts_in_it() {
     use Source::{DownloadedChunk, OneWay, Reply, Request, UploadedChunk};
 
     alone(async {

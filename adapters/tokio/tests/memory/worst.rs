@@ -110,7 +110,7 @@ async fn connect(node: &Node, count: u64) -> (Dialing, Vec<Dialer>) {
 /// §5.7.7: the peer sends unread streams, large requests, one-way messages, and small requests with
 /// large headers. Each small request keeps a shared buffer allocated.
 #[test]
-fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
+fn what_a_node_holds_for_the_worst_peer_is_bounded() {
     alone(async {
         let (node, flow) = start(1 << 30).await;
         let (dialing, mut peers) = connect(&node, 1).await;
@@ -169,7 +169,7 @@ fn s5_7_7_what_a_node_holds_for_the_worst_peer_is_bounded() {
 
 /// §5.12.9: each peer stays within its own budget, but together they exceed `held_max`.
 #[test]
-fn s5_12_9_what_a_node_holds_for_all_peers_is_bounded() {
+fn what_a_node_holds_for_all_peers_is_bounded() {
     const PEERS: usize = 6;
     const HELD_MAX: usize = 12 << 20;
     alone(async {

@@ -126,7 +126,7 @@ async fn who_has_another_secret_or_none_is_not_let_in() {
 
 /// A stalled handshake times out, and delays no other connection (`docs/protocol.md` §5.13.3).
 #[tokio::test]
-async fn s5_13_3_a_handshake_that_stands_still_ends() {
+async fn a_handshake_that_stands_still_ends() {
     use std::io::{Read as _, Write as _};
     let rpc = rpc::Config { hello_timeout: Duration::from_millis(500), ..rpc::Config::default() };
     let runtime = Tokio::new(tokio::runtime::Handle::current());
@@ -279,8 +279,9 @@ async fn a_key_that_a_member_uses_is_not_removed_by_mistake() {
     eventually("two uses the new one", || security.remove(old).is_ok()).await;
 }
 
+/// §5.14.4.
 #[tokio::test]
-async fn s5_14_4_nodes_with_certificates_meet_and_read_them_again() {
+async fn nodes_with_certificates_meet_and_read_them_again() {
     let _watchdog = chinwag_conformance::Watchdog::start();
     let authority = Authority::new("whispers", 1..=2);
     let begin = async |id: u64, seeds: &[&Node]| {

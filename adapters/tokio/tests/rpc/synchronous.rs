@@ -54,9 +54,10 @@ fn call_before_and_after_a_sleep(
     own.block_on(door.knock()).expect("the call takes a new connection");
 }
 
+/// §5.8.4.
 #[test]
 #[ignore = "slow"]
-fn s5_8_4_an_encrypted_guest_calls_again_after_a_long_sleep() {
+fn an_encrypted_guest_calls_again_after_a_long_sleep() {
     let secret = || chinwag_tests::keys::secret(0);
     call_before_and_after_a_sleep(Some(secret()), async |server| {
         let guest = Guest::builder_at([server.local_addr()]).secret(secret());
@@ -64,9 +65,10 @@ fn s5_8_4_an_encrypted_guest_calls_again_after_a_long_sleep() {
     });
 }
 
+/// §5.8.4.
 #[test]
 #[ignore = "slow"]
-fn s5_8_4_a_node_calls_again_after_it_was_declared_dead_in_its_sleep() {
+fn a_node_calls_again_after_it_was_declared_dead_in_its_sleep() {
     call_before_and_after_a_sleep(None, async |server| {
         let node = Node::builder(2, ([127, 0, 0, 1], 0).into()).seed_addrs([server.local_addr()]);
         node.start().await.expect("it starts").into()

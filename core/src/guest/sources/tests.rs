@@ -24,14 +24,16 @@ fn view(live: u16, gone: &[Member]) -> Snapshot {
     Snapshot { version: 1, local: left(0), members: (1..=live).map(member).collect(), gone }
 }
 
+/// §5.15.6.
 #[test]
-fn s5_15_6_the_alternatives_to_a_source_include_the_dead_but_no_leaver() {
+fn the_alternatives_to_a_source_include_the_dead_but_no_leaver() {
     let addrs = alternatives(&view(2, &[left(3), silent(4)]), Some(NodeId::new(1)));
     assert_eq!(addrs, [member(2).addr, member(4).addr]);
 }
 
+/// §5.15.8.
 #[test]
-fn s5_15_8_a_guest_moves_only_to_a_joined_member_that_sees_more_live_ones() {
+fn a_guest_moves_only_to_a_joined_member_that_sees_more_live_ones() {
     for (current, offered, is_isolated, rank, moves) in [
         (1, 2, false, Rank::Joined, true),
         (2, 2, false, Rank::Joined, false),
@@ -47,8 +49,9 @@ fn s5_15_8_a_guest_moves_only_to_a_joined_member_that_sees_more_live_ones() {
     }
 }
 
+/// §5.15.8.
 #[test]
-fn s5_15_8_a_guest_searches_only_while_the_silent_outnumber_the_live() {
+fn a_guest_searches_only_while_the_silent_outnumber_the_live() {
     let own_death = Death::new(Cause::OneWay, [NodeId::new(9)]);
     let quarantined = Member { death: Some(own_death.into()), ..silent(9) };
     for (live, second, searches) in [
@@ -64,8 +67,9 @@ fn s5_15_8_a_guest_searches_only_while_the_silent_outnumber_the_live() {
     }
 }
 
+/// §5.15.8.
 #[test]
-fn s5_15_8_the_silent_are_asked_in_turn_with_pauses_that_double_up_to_a_minute() {
+fn the_silent_are_asked_in_turn_with_pauses_that_double_up_to_a_minute() {
     let majority = SilentMajority::of(&view(1, &[silent(8), silent(9)])).expect("two against one");
     for (nth, id, millis) in
         [(0, 9, 50), (1, 8, 100), (2, 9, 200), (11, 8, 60_000), (100, 9, 60_000)]

@@ -62,9 +62,10 @@ fn nobody_died(net: &Net) {
     assert_eq!(deaths(net), []);
 }
 
+/// §4.15.
 #[test]
 #[ignore = "slow"]
-fn s4_15_a_killed_process_is_known_at_once() {
+fn a_killed_process_is_known_at_once() {
     for (seed, count) in [(1, 2), (2, 3), (3, 4), (4, 5), (5, 16), (6, 50)] {
         for preset in [Config::lan(), Config::local()] {
             let mut net = settled(seed, preset, count);
@@ -83,9 +84,10 @@ fn s4_15_a_killed_process_is_known_at_once() {
     }
 }
 
+/// §4.15.4.
 #[test]
 #[ignore = "slow"]
-fn s4_15_4_two_survivors_always_agree_at_once() {
+fn two_survivors_always_agree_at_once() {
     for seed in 0..1_000 {
         let mut net = settled(seed, Config::lan(), 3);
         net.kill(2);
@@ -94,9 +96,10 @@ fn s4_15_4_two_survivors_always_agree_at_once() {
     }
 }
 
-/// A new user often starts a few nodes and kills one at once, before its observers are determined.
+/// §4.15.1. A new user often starts a few nodes and kills one at once, before its observers are
+/// determined.
 #[test]
-fn s4_15_1_a_process_killed_right_after_its_join_is_known_at_once() {
+fn a_process_killed_right_after_its_join_is_known_at_once() {
     for (seed, count) in [(2, 3), (3, 4), (4, 5), (5, 16)] {
         for age in [10, 100, 300] {
             let mut net = Net::converged(seed, Config::local(), count);
@@ -111,7 +114,7 @@ fn s4_15_1_a_process_killed_right_after_its_join_is_known_at_once() {
 /// §4.15.1: lifelines are few at any size.
 #[test]
 #[ignore = "slow"]
-fn s4_15_1_a_node_observes_about_four() {
+fn a_node_observes_about_four() {
     for count in [2, 3, 9, 100] {
         let net = settled(7, Config::lan(), count);
         let lifelines = net.hosts.iter().map(|host| host.machine.lifelines().len());
@@ -124,7 +127,7 @@ fn s4_15_1_a_node_observes_about_four() {
 
 /// §4.15.1: every member has two observers for any set of ids, because a death needs two accusers.
 #[test]
-fn s4_15_1_everybody_has_two_observers() {
+fn everybody_has_two_observers() {
     for (count, seeds) in [(3, 40), (4, 20), (6, 10)] {
         for seed in 0..seeds {
             let mut net = Net::new(seed, Config::lan());
@@ -149,7 +152,7 @@ fn s4_15_1_everybody_has_two_observers() {
 
 /// §4.15.2: a vanished host refuses no connections, so only failed probes detect the death.
 #[test]
-fn s4_15_2_a_host_that_vanishes_is_silent() {
+fn a_host_that_vanishes_is_silent() {
     let mut net = settled(8, Config::lan(), 8);
     net.silent.insert(addr(7));
     net.crash(7);
@@ -161,7 +164,7 @@ fn s4_15_2_a_host_that_vanishes_is_silent() {
 
 /// §4.15.2: after a forged reset or an expired NAT entry, the next dial succeeds.
 #[test]
-fn s4_15_2_lost_connections_alone_are_nothing() {
+fn lost_connections_alone_are_nothing() {
     let mut net = settled(9, Config::lan(), 8);
     for _ in 0..5 {
         net.break_connections(3, true);
@@ -171,9 +174,10 @@ fn s4_15_2_lost_connections_alone_are_nothing() {
     assert_eq!((net.count_emitted("suspected"), unreachable_count(&net)), (0, 0));
 }
 
-/// An overloaded host delays all acks, and the smoothed round trip stays long for a while after it.
+/// §4.15.2. An overloaded host delays all acks, and the smoothed round trip stays long for a while
+/// after it.
 #[test]
-fn s4_15_2_a_kill_soon_after_an_overload_is_known_within_a_second() {
+fn a_kill_soon_after_an_overload_is_known_within_a_second() {
     for (seed, count) in [(1, 2), (2, 3), (3, 8), (4, 20)] {
         for delay in [100, 300, 450] {
             let mut net = settled(seed, Config::lan(), count);
@@ -191,10 +195,10 @@ fn s4_15_2_a_kill_soon_after_an_overload_is_known_within_a_second() {
     }
 }
 
-/// A firewall rejects the member, and its acks take longer than the longest refusal wait. The votes
-/// are as slow, so an ack still arrives before a verdict.
+/// §4.15.2. A firewall rejects the member, and its acks take longer than the longest refusal wait.
+/// The votes are as slow, so an ack still arrives before a verdict.
 #[test]
-fn s4_15_2_a_rejected_member_lives_while_all_acks_are_slow() {
+fn a_rejected_member_lives_while_all_acks_are_slow() {
     for (seed, count) in [(1, 3), (2, 5), (3, 8)] {
         let mut net = settled(seed, Config::lan(), count);
         net.delay = millis(450);
@@ -212,7 +216,7 @@ fn s4_15_2_a_rejected_member_lives_while_all_acks_are_slow() {
 /// §4.15.8: the member answers pings, but its listener has closed or firewalls reject connections
 /// to it.
 #[test]
-fn s4_15_8_whoever_answers_pings_is_unreachable_and_lives() {
+fn whoever_answers_pings_is_unreachable_and_lives() {
     let mut net = settled(10, Config::lan(), 8);
     net.rejected = (0..7).map(|from| (from, 7)).collect();
     for _ in 0..3 {
@@ -226,7 +230,7 @@ fn s4_15_8_whoever_answers_pings_is_unreachable_and_lives() {
 
 /// §4.15.4: one host's firewall rejects another and drops its datagrams, and the others reach it.
 #[test]
-fn s4_15_4_one_observer_kills_nobody() {
+fn one_observer_kills_nobody() {
     let mut net = settled(11, Config::lan(), 8);
     let observed = net.hosts[0].machine.lifelines()[0].id.unwrap();
     let victim = usize::try_from(observed.get() - 1).unwrap();
@@ -241,7 +245,7 @@ fn s4_15_4_one_observer_kills_nobody() {
 
 /// §4.15.4: two observers accuse a member. A third one still reaches it, and vetoes the death.
 #[test]
-fn s4_15_4_whoever_hears_it_has_a_veto() {
+fn whoever_hears_it_has_a_veto() {
     let mut vetoes = 0;
     let mut deaths_without = 0;
     for victim in 0..6 {
@@ -270,7 +274,7 @@ fn s4_15_4_whoever_hears_it_has_a_veto() {
 /// §4.15.1: a firewall blocks a member for another data centre, while its own data centre still
 /// reaches it.
 #[test]
-fn s4_15_1_other_data_centres_do_not_judge() {
+fn other_data_centres_do_not_judge() {
     let mut net = Net::new(20, Config::lan());
     net.centers = (0..4).map(|host| (host, "us")).collect();
     for host in 0..10 {
@@ -295,7 +299,7 @@ fn s4_15_1_other_data_centres_do_not_judge() {
 
 /// §4.15.2: a proxy, or another process on the same port, can accept connections for a dead member.
 #[test]
-fn s4_15_2_an_accepted_dial_is_silence() {
+fn an_accepted_dial_is_silence() {
     let mut net = settled(21, Config::lan(), 8);
     net.proxied.insert(addr(7));
     net.kill(7);
@@ -305,7 +309,7 @@ fn s4_15_2_an_accepted_dial_is_silence() {
 
 /// §4.15.2: a dial that fails for lack of file descriptors is no evidence against the peer.
 #[test]
-fn s4_15_2_own_errors_are_silence() {
+fn own_errors_are_silence() {
     let mut net = settled(22, Config::lan(), 5);
     net.exhausted = (0..5).collect();
     net.kill(4);
@@ -313,9 +317,9 @@ fn s4_15_2_own_errors_are_silence() {
     nobody_died(&net);
 }
 
-/// The kernel of a stopped process still accepts connections.
+/// §4.15.2. The kernel of a stopped process still accepts connections.
 #[test]
-fn s4_15_2_a_stopped_process_is_silent() {
+fn a_stopped_process_is_silent() {
     let mut net = settled(23, Config::lan(), 8);
     net.stall(7, secs(3));
     net.break_connections(7, false);
@@ -325,7 +329,7 @@ fn s4_15_2_a_stopped_process_is_silent() {
 
 /// §4.15.4: an accusation names one run, and does not affect the next run.
 #[test]
-fn s4_15_4_a_restart_at_the_same_port_is_no_victim() {
+fn a_restart_at_the_same_port_is_no_victim() {
     for seed in 0..10 {
         let mut net = settled(30 + seed, Config::lan(), 8);
         let old = net.hosts[7].machine.local().epoch;
@@ -341,9 +345,9 @@ fn s4_15_4_a_restart_at_the_same_port_is_no_victim() {
     }
 }
 
-/// A reporter that is wrong about many members kills no more than three of them.
+/// §4.15.6. A reporter that is wrong about many members kills no more than three of them.
 #[test]
-fn s4_15_6_only_some_reported_crashes_are_believed() {
+fn only_some_reported_crashes_are_believed() {
     let mut net = settled(40, Config::lan(), 10);
     let death = crate::membership::Death::new(Cause::Refused, [id(1), id(2)]);
     let reporter = net.peer(1);
@@ -360,7 +364,7 @@ fn s4_15_6_only_some_reported_crashes_are_believed() {
 
 /// §4.15.7: behind a proxy, a refused connection says nothing about the member.
 #[test]
-fn s4_15_7_it_can_be_switched_off() {
+fn it_can_be_switched_off() {
     let off = Config { refusals: false, ..Config::lan() };
     let mut net = settled(41, off, 5);
     assert!(net.hosts.iter().all(|host| host.machine.lifelines().is_empty()));
@@ -383,7 +387,7 @@ fn s4_15_7_it_can_be_switched_off() {
 /// §4.15.3: a vote counts only over the connection of a live member, and an accusation only from
 /// one that observes the accused.
 #[test]
-fn s4_15_3_strangers_have_no_vote() {
+fn strangers_have_no_vote() {
     use crate::wire::datagram::{Run, Vote, encode};
     let mut net = settled(50, Config::lan(), 30);
     let subject = Run { id: id(9), epoch: net.hosts[9].machine.local().epoch };
@@ -409,7 +413,7 @@ fn s4_15_3_strangers_have_no_vote() {
 /// §4.15.5: a death by refusal is accepted at once over a connection. If it arrives by datagram,
 /// the node checks the member itself.
 #[test]
-fn s4_15_5_a_second_hand_refusal_is_believed_or_looked_into() {
+fn a_second_hand_refusal_is_believed_or_looked_into() {
     use crate::membership::Death;
     for (is_stream, is_dead) in [(true, true), (false, false), (true, false), (false, true)] {
         let mut net = settled(51, Config::lan(), 5);
@@ -440,7 +444,7 @@ fn s4_15_5_a_second_hand_refusal_is_believed_or_looked_into() {
 
 /// §4.9.11: node 4's host has vanished, and another node gets its address.
 #[test]
-fn s4_9_11_who_had_the_address_before_is_dead_at_once() {
+fn who_had_the_address_before_is_dead_at_once() {
     for seed in 0..5 {
         let mut net = settled(seed, Config::lan(), 5);
         net.crash(4);
@@ -462,7 +466,7 @@ fn s4_9_11_who_had_the_address_before_is_dead_at_once() {
 
 /// §4.9.11: a node that wrongly advertises a live member's address does not displace that member.
 #[test]
-fn s4_9_11_whoever_answers_at_its_address_lives() {
+fn whoever_answers_at_its_address_lives() {
     let mut net = settled(41, Config::lan(), 5);
     net.sources.insert(5, addr(45));
     net.start_behind(5, addr(4), &[0]);
@@ -474,7 +478,7 @@ fn s4_9_11_whoever_answers_at_its_address_lives() {
 
 /// §4.9.11: a member that has just moved away from the address, and says so, lives.
 #[test]
-fn s4_9_11_who_has_moved_away_lives() {
+fn who_has_moved_away_lives() {
     for seed in 0..5 {
         let mut net = settled(seed, Config::lan(), 5);
         let mut forge = Forge::of(&net, 4);
@@ -492,7 +496,7 @@ fn s4_9_11_who_has_moved_away_lives() {
 
 /// §4.9.11: a node that has moved meanwhile declares no member at its old address dead.
 #[test]
-fn s4_9_11_who_has_moved_itself_declares_nobody_dead() {
+fn who_has_moved_itself_declares_nobody_dead() {
     let mut net = settled(42, Config::lan(), 5);
     net.stall(4, secs(2));
     net.sources.insert(5, addr(45));
@@ -504,10 +508,10 @@ fn s4_9_11_who_has_moved_itself_declares_nobody_dead() {
     assert!(!deaths(&net).iter().any(|&(who, _)| who == 4));
 }
 
-/// A node that has left need not report the death itself. It gets its view from another member by
-/// then, and that member reports the death (§5.9.5).
+/// §4.11. A node that has left need not report the death itself. It gets its view from another
+/// member by then, and that member reports the death (§5.9.5).
 #[test]
-fn s4_11_a_dial_that_ends_after_the_leave_declares_no_death() {
+fn a_dial_that_ends_after_the_leave_declares_no_death() {
     for (seed, wait) in (0..).zip([100, 200, 400, 500]) {
         let mut net = settled(seed, Config::lan(), 3);
         net.slow_diallers.insert(0);

@@ -269,22 +269,25 @@ fn foreign_datagrams<const N: usize>(count: usize, minutes: [u64; N]) -> [u64; N
     })
 }
 
+/// §4.8.2.
 #[test]
 #[ignore = "slow"]
-fn s4_8_2_the_pings_of_a_dead_address_fade() {
+fn the_pings_of_a_dead_address_fade() {
     let [fresh, _, late] = foreign_datagrams(3, [5, 115, 60]);
     assert!(fresh > 250 && late < 12, "{fresh} in five minutes, {late} in the third hour");
 }
 
+/// §4.8.2.
 #[test]
-fn s4_8_2_a_large_cluster_pings_a_dead_address_no_more_than_a_small_one() {
+fn a_large_cluster_pings_a_dead_address_no_more_than_a_small_one() {
     let [pings] = foreign_datagrams(40, [1]);
     assert!((150..330).contains(&pings), "{pings} pings, where eight nodes send 240");
 }
 
+/// §4.8.2.
 #[test]
 #[ignore = "slow"]
-fn s4_8_2_many_real_deaths_do_not_hide_the_other_side_of_a_split() {
+fn many_real_deaths_do_not_hide_the_other_side_of_a_split() {
     for seed in 0..3 {
         let mut net = Net::converged(seed, Config::lan(), 40);
         net.checks_folds = false;

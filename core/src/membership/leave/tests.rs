@@ -121,9 +121,10 @@ fn end_as_pods(net: &mut Net, hosts: core::ops::Range<usize>) {
     }
 }
 
+/// §4.11.2.
 #[test]
 #[ignore = "slow"]
-fn s4_11_2_the_few_that_stay_hear_of_every_leave() {
+fn the_few_that_stay_hear_of_every_leave() {
     for (seed, (count, staying)) in (0..12).zip([(12, 2), (40, 4), (30, 1)].into_iter().cycle()) {
         let mut net = Net::converged(seed, Config::lan(), count);
         net.checks_folds = false;
@@ -140,8 +141,9 @@ fn s4_11_2_the_few_that_stay_hear_of_every_leave() {
     }
 }
 
+/// §4.11.6.
 #[test]
-fn s4_11_6_a_departure_outlives_the_members_that_acknowledged_it() {
+fn a_departure_outlives_the_members_that_acknowledged_it() {
     let mut net = Net::converged(1, Config::lan(), 3);
     net.partition(&[0], &[1, 2]);
     net.with(2, |machine, now| machine.leave(now));
@@ -154,8 +156,9 @@ fn s4_11_6_a_departure_outlives_the_members_that_acknowledged_it() {
     assert_eq!(net.hosts[0].machine.get(id(2)).unwrap().state, State::Left);
 }
 
+/// §4.11.8.
 #[test]
-fn s4_11_8_a_member_that_has_missed_a_leave_is_told_when_it_probes() {
+fn a_member_that_has_missed_a_leave_is_told_when_it_probes() {
     let mut net = Net::converged(1, Config::lan(), 6);
     net.run_for(secs(70));
     net.partition(&[0], &[1, 2, 3, 4, 5]);

@@ -115,8 +115,9 @@ mod tests {
     use super::*;
     use crate::membership::tests::bench::Bench;
 
+    /// §4.3.3.
     #[test]
-    fn s4_3_3_an_ack_after_the_nack_is_passed_on() {
+    fn an_ack_after_the_nack_is_passed_on() {
         let mut bench = Bench::new(2);
         let table = bench.claims.table();
         let run = table.run(1);

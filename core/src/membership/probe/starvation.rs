@@ -101,8 +101,9 @@ mod tests {
     use super::*;
     use crate::membership::tests::bench::Bench;
 
+    /// §4.4.2.
     #[test]
-    fn s4_4_2_a_late_node_of_a_large_cluster_accuses_only_after_a_long_silence() {
+    fn a_late_node_of_a_large_cluster_accuses_only_after_a_long_silence() {
         let bench = Bench::new(1);
         let config = Config::lan();
         let table = bench.claims.table();

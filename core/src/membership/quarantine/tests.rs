@@ -53,8 +53,9 @@ fn quarantines(net: &Net) -> Vec<Cause> {
         .collect()
 }
 
+/// §4.16.
 #[test]
-fn s4_16_a_link_that_works_one_way_keeps_its_member_out_until_it_works_both_ways() {
+fn a_link_that_works_one_way_keeps_its_member_out_until_it_works_both_ways() {
     for link in [Link::HearsNothing, Link::IsNotHeard] {
         let mut net = Net::converged(1, config(), COUNT);
         net.run_for(secs(5));
@@ -79,9 +80,10 @@ fn s4_16_a_link_that_works_one_way_keeps_its_member_out_until_it_works_both_ways
     }
 }
 
-/// Two members have to accuse a node. Its own announcement of an earlier quarantine does not count.
+/// §4.16.1. Two members have to accuse a node. Its own announcement of an earlier quarantine does
+/// not count.
 #[test]
-fn s4_16_1_the_word_of_a_node_itself_is_no_accusation() {
+fn the_word_of_a_node_itself_is_no_accusation() {
     for (observer, cause) in [(id(2), Some(Cause::OneWay)), (id(BAD), None)] {
         let mut net = Net::converged(6, config(), COUNT);
         net.run_for(secs(5));
@@ -107,8 +109,9 @@ fn s4_16_1_the_word_of_a_node_itself_is_no_accusation() {
     }
 }
 
+/// §4.16.2.
 #[test]
-fn s4_16_2_a_member_that_is_cut_off_again_and_again_stays_out() {
+fn a_member_that_is_cut_off_again_and_again_stays_out() {
     let mut net = Net::converged(2, config(), COUNT);
     net.run_for(secs(5));
     for is_first in [true, false] {
@@ -123,10 +126,11 @@ fn s4_16_2_a_member_that_is_cut_off_again_and_again_stays_out() {
     assert!(net.run_until(secs(120), Net::is_converged));
 }
 
-/// Repeated partitions cause no quarantine if they cut off groups, or every node from every other.
+/// §4.16.2. Repeated partitions cause no quarantine if they cut off groups, or every node from
+/// every other.
 #[test]
 #[ignore = "slow"]
-fn s4_16_2_partitions_heal_at_once() {
+fn partitions_heal_at_once() {
     for parts in [
         &[&[0, 1, 2][..], &[3, 4, 5]][..],
         &[&[0, 1, 2, 3], &[4, 5]],
@@ -146,8 +150,9 @@ fn s4_16_2_partitions_heal_at_once() {
     }
 }
 
+/// §4.16.3.
 #[test]
-fn s4_16_3_a_process_that_is_started_anew_is_no_longer_in_quarantine() {
+fn a_process_that_is_started_anew_is_no_longer_in_quarantine() {
     let mut net = Net::converged(4, config(), COUNT);
     net.run_for(secs(5));
     break_link(&mut net, Link::IsNotHeard);
@@ -160,9 +165,10 @@ fn s4_16_3_a_process_that_is_started_anew_is_no_longer_in_quarantine() {
     assert!(net.run_until(secs(5), Net::is_converged));
 }
 
-/// The member in quarantine accuses nobody, so only the other survivor can tell it who has died.
+/// §4.16.3. The member in quarantine accuses nobody, so only the other survivor can tell it who has
+/// died.
 #[test]
-fn s4_16_3_it_comes_back_when_only_an_isolated_member_is_left() {
+fn it_comes_back_when_only_an_isolated_member_is_left() {
     const MANY: usize = 12;
     for seed in 0..2 {
         let mut net = Net::converged(seed, config(), MANY);
@@ -177,8 +183,9 @@ fn s4_16_3_it_comes_back_when_only_an_isolated_member_is_left() {
     }
 }
 
+/// §4.16.4.
 #[test]
-fn s4_16_4_quarantine_can_be_switched_off() {
+fn quarantine_can_be_switched_off() {
     let config = Config { quarantine: false, ..Config::lan() };
     let mut net = Net::converged(5, config, COUNT);
     net.run_for(secs(5));
@@ -254,8 +261,9 @@ fn pass(fitness: &mut Fitness, inputs: FitnessInputs, answers: u32) -> Option<St
     fitness.next(inputs)
 }
 
+/// §4.16.1.
 #[test]
-fn s4_16_1_a_node_checks_its_link_when_it_is_accused() {
+fn a_node_checks_its_link_when_it_is_accused() {
     let mut fitness = Fitness::default();
     let two = ids(&[1, 2]);
     fitness.accused(inputs(0, 5), false, &two);
@@ -272,8 +280,9 @@ fn s4_16_1_a_node_checks_its_link_when_it_is_accused() {
     assert_eq!(pass(&mut fitness, inputs(0, 5), 0), Some(Step::Withdraw(Cause::OneWay)));
 }
 
+/// §4.16.1.
 #[test]
-fn s4_16_1_a_node_checks_its_link_when_nobody_answers_it_although_it_hears_others() {
+fn a_node_checks_its_link_when_nobody_answers_it_although_it_hears_others() {
     for (heard, begins) in [(None, false), (Some(2), false), (Some(3), true)] {
         let mut fitness = Fitness::default();
         if let Some(heard) = heard {
@@ -288,8 +297,9 @@ fn s4_16_1_a_node_checks_its_link_when_nobody_answers_it_although_it_hears_other
     }
 }
 
+/// §4.16.1.
 #[test]
-fn s4_16_1_a_check_ends_when_nobody_is_left_to_be_asked_and_after_a_pause() {
+fn a_check_ends_when_nobody_is_left_to_be_asked_and_after_a_pause() {
     let mut fitness = Fitness::default();
     fitness.accused(inputs(0, 5), true, &ids(&[1, 2]));
     assert_eq!(fitness.next(inputs(0, 2)), None);
@@ -301,7 +311,7 @@ fn s4_16_1_a_check_ends_when_nobody_is_left_to_be_asked_and_after_a_pause() {
 
 /// §4.16.2: each death has its time, the seconds of silence before it, its cause and its observers.
 #[test]
-fn s4_16_2_whoever_dies_in_silence_again_is_flapping() {
+fn whoever_dies_in_silence_again_is_flapping() {
     let two = ids(&[1, 2]);
     let one = ids(&[1]);
     let silence = Some(Cause::Silence);
@@ -329,7 +339,7 @@ fn s4_16_2_whoever_dies_in_silence_again_is_flapping() {
 /// §4.16.2: other messages may arrive just before a node learns of its own death. A pause does not
 /// count as silence.
 #[test]
-fn s4_16_2_the_silence_may_have_ended_a_moment_ago() {
+fn the_silence_may_have_ended_a_moment_ago() {
     for (heard_again, is_paused, expected) in
         [(20, false, Some(Cause::OneWay)), (19, false, None), (20, true, None)]
     {
@@ -347,7 +357,7 @@ fn s4_16_2_the_silence_may_have_ended_a_moment_ago() {
 
 /// §4.16.3: the hold-down.
 #[test]
-fn s4_16_3_each_quarantine_takes_twice_as_long() {
+fn each_quarantine_takes_twice_as_long() {
     let mut fitness = Fitness::default();
     let mut now = 0;
     let mut lasts = |fitness: &mut Fitness, pause: u64| {
@@ -370,7 +380,7 @@ fn s4_16_3_each_quarantine_takes_twice_as_long() {
 
 /// §4.16.3: a quarantine ends even if all members that could answer the node's pings are gone.
 #[test]
-fn s4_16_3_whoever_has_no_cluster_left_comes_back() {
+fn whoever_has_no_cluster_left_comes_back() {
     // Columns: live members, whether a dead member is heard, and the quarantine's length in
     // seconds.
     for (members, is_heard, back) in [(1, false, 30), (3, true, 30), (3, false, 960)] {
@@ -397,7 +407,7 @@ fn s4_16_3_whoever_has_no_cluster_left_comes_back() {
 
 /// §4.16.3: a node does not count its own pause as silence of the others.
 #[test]
-fn s4_16_3_a_node_that_was_asleep_listens_before_it_comes_back() {
+fn a_node_that_was_asleep_listens_before_it_comes_back() {
     let mut fitness = Fitness::default();
     fitness.heard(at(0), true, true, inputs(0, 0).pause_forgiven);
     fitness.begin(inputs(0, 3));
@@ -407,8 +417,9 @@ fn s4_16_3_a_node_that_was_asleep_listens_before_it_comes_back() {
     assert_eq!(fitness.next(inputs(1_030, 1)), Some(Step::ComeBack));
 }
 
+/// §4.16.3.
 #[test]
-fn s4_16_3_a_quarantine_ends_the_check_that_is_under_way() {
+fn a_quarantine_ends_the_check_that_is_under_way() {
     let mut fitness = Fitness::default();
     fitness.accused(inputs(0, 5), true, &ids(&[1, 2]));
     fitness.begin(inputs(0, 5));

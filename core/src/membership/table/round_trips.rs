@@ -108,7 +108,7 @@ mod tests {
 
     /// §4.3.5: small changes, and changes that come too soon, make no new view.
     #[test]
-    fn s4_3_5_only_what_is_noticeable_and_not_too_soon_makes_a_view() {
+    fn only_what_is_noticeable_and_not_too_soon_makes_a_view() {
         let mut trips = RoundTrips::default();
         let at = |ms: u64| Instant::from_nanos(ms * 1_000_000);
         assert_eq!(trips.get(3), None);

@@ -171,8 +171,9 @@ mod tests {
         token
     }
 
+    /// §5.6.4.
     #[test]
-    fn s5_6_4_a_peer_without_channels_leaves_no_record_and_keeps_its_token() {
+    fn a_peer_without_channels_leaves_no_record_and_keeps_its_token() {
         let mut records = Records::new(&Config::default(), 0);
         let token = visit(&mut records, 0, false);
         (1..4_000).for_each(|id| _ = visit(&mut records, id, false));
@@ -181,8 +182,9 @@ mod tests {
         assert_eq!(records.records.len(), 1, "its numbers are kept");
     }
 
+    /// §5.6.4.
     #[test]
-    fn s5_6_4_evictions_during_a_connection_do_not_change_its_token() {
+    fn evictions_during_a_connection_do_not_change_its_token() {
         let mut records = Records::new(&Config::default(), 0);
         let token = records.connect(origin(0));
         (1..14_000).for_each(|id| _ = visit(&mut records, id, true));

@@ -72,8 +72,9 @@ impl SendWindow {
 mod tests {
     use super::*;
 
+    /// §5.6.1.
     #[test]
-    fn s5_6_1_the_window_is_twice_what_a_round_trip_settles_within_its_bounds() {
+    fn the_window_is_twice_what_a_round_trip_settles_within_its_bounds() {
         let mut window = SendWindow::default();
         let mut now = Instant::ZERO;
         // The milliseconds that a message takes, the MiB settled meanwhile, and the next window.

@@ -274,9 +274,9 @@ mod tests {
     use super::*;
     use crate::rng::Rng;
 
-    /// The model is a list of (place, group, is called) in the order of arrival.
+    /// §5.6.1. The model is a list of (place, group, is called) in the order of arrival.
     #[test]
-    fn s5_6_1_senders_that_leave_in_any_order_keep_the_others_in_line() {
+    fn senders_that_leave_in_any_order_keep_the_others_in_line() {
         let mut queue = SenderQueue::default();
         let mut rng = Rng::new(1);
         let mut model: Vec<(SenderPlace, Group, bool)> = Vec::new();

@@ -49,8 +49,9 @@ impl Local {
     }
 }
 
+/// §5.6.3.
 #[test]
-fn s5_6_3_an_intake_takes_the_next_number_or_a_higher_one_that_is_the_oldest() {
+fn an_intake_takes_the_next_number_or_a_higher_one_that_is_the_oldest() {
     let mut intake = Intake::default();
     intake.take(label(4, true));
     for (number, is_oldest, expected) in [
@@ -65,8 +66,9 @@ fn s5_6_3_an_intake_takes_the_next_number_or_a_higher_one_that_is_the_oldest() {
     }
 }
 
+/// §5.6.1.
 #[test]
-fn s5_6_1_the_windows_hold_a_megabyte_of_small_messages_and_eight_of_large_ones() {
+fn the_windows_hold_a_megabyte_of_small_messages_and_eight_of_large_ones() {
     for (len, count) in [(0, MIB / 128), (8_064, 128), (MIB, 8), (16 * MIB, 1)] {
         let mut channel = Local::new().channel;
         let message = message(len);
@@ -80,8 +82,9 @@ fn s5_6_1_the_windows_hold_a_megabyte_of_small_messages_and_eight_of_large_ones(
     assert!(!Local::new().channel.has_room(GROUP, &message(0), &mut Carrier::None));
 }
 
+/// §5.6.1.
 #[test]
-fn s5_6_1_senders_are_called_in_order_and_room_is_held_for_a_second() {
+fn senders_are_called_in_order_and_room_is_held_for_a_second() {
     let mut local = Local::new();
     let places = [4 * MIB, 4 * MIB, 4 * MIB, 0].map(|len| local.join(len));
     let standings = |channel: &Channel| places.map(|place| channel.standing(place));
@@ -96,8 +99,9 @@ fn s5_6_1_senders_are_called_in_order_and_room_is_held_for_a_second() {
     assert!(local.channel.is_idle() && local.channel.end() == 7, "nothing was accepted");
 }
 
+/// §5.6.1.
 #[test]
-fn s5_6_1_a_called_sender_is_passed_only_by_those_of_other_groups() {
+fn a_called_sender_is_passed_only_by_those_of_other_groups() {
     let mut local = Local::new();
     let [first, second] = [0, 0].map(|len| local.join(len));
     let passes = |group| local.channel.has_room(group, &message(0), &mut Carrier::Local);
@@ -116,8 +120,9 @@ fn s5_6_1_a_called_sender_is_passed_only_by_those_of_other_groups() {
     assert_eq!(local.channel.standing(second), Standing::First);
 }
 
+/// §5.6.1.
 #[test]
-fn s5_6_1_messages_that_are_queued_later_do_not_keep_a_waiting_sender_out() {
+fn messages_that_are_queued_later_do_not_keep_a_waiting_sender_out() {
     let mut local = Local::new();
     local.channel.queue(at(0).mono, message(8 * MIB));
     let place = local.join(MIB);
@@ -127,8 +132,9 @@ fn s5_6_1_messages_that_are_queued_later_do_not_keep_a_waiting_sender_out() {
     assert_eq!(local.channel.standing(place), Standing::First);
 }
 
+/// §5.6.6.
 #[test]
-fn s5_6_6_each_loss_is_reported_once_with_its_cause() {
+fn each_loss_is_reported_once_with_its_cause() {
     let mut local = Local::new();
     (0..5).for_each(|_| local.channel.queue(at(0).mono, message(0)));
     local.channel.pump(at(0), &mut Carrier::Local);
@@ -141,8 +147,9 @@ fn s5_6_6_each_loss_is_reported_once_with_its_cause() {
     assert_eq!(local.channel.settled(), 12);
 }
 
+/// §5.6.4.
 #[test]
-fn s5_6_4_the_oldest_records_without_connection_or_message_are_forgotten() {
+fn the_oldest_records_without_connection_or_message_are_forgotten() {
     let origin = |id| Origin { id: NodeId::new(id), nonce: 1, to: Epoch::new(1) };
     let mut records = Records::<bool>::new(&Config { methods_max: 1, ..Config::default() }, 0);
     let mut visit = |id, has_waiting, stays: bool| {

@@ -91,8 +91,9 @@ mod tests {
         Instant::ZERO + Duration::from_secs(secs)
     }
 
+    /// §5.8.1.
     #[test]
-    fn s5_8_1_a_silent_peer_is_asked_once() {
+    fn a_silent_peer_is_asked_once() {
         let config = Config::default();
         let mut pings = Pings::new(at(0));
         assert_eq!([0, 1].map(|calls| pings.silent_at(&config, calls)), [at(30), at(5)]);

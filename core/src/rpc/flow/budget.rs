@@ -221,8 +221,9 @@ pub(crate) fn charged(bytes: Bytes, charge: Option<Charge>) -> Bytes {
 mod tests {
     use super::*;
 
+    /// §5.12.9.
     #[test]
-    fn s5_12_9_what_is_reserved_counts_in_every_budget_above_until_it_is_dropped() {
+    fn what_is_reserved_counts_in_every_budget_above_until_it_is_dropped() {
         let node = Budget::new(1_000);
         let [one, other] = [(); 2].map(|()| Budget::within(800, Some(node.clone())));
         let first = one.try_reserve(700, ALL_OF_IT).expect("room in both");
@@ -239,8 +240,9 @@ mod tests {
         assert_eq!((one.held(), node.held()), (0, 0));
     }
 
+    /// §5.12.3.
     #[test]
-    fn s5_12_3_shallower_calls_may_use_less_of_a_budget() {
+    fn shallower_calls_may_use_less_of_a_budget() {
         let budget = Budget::new(100);
         let half = budget.try_reserve(50, 2).expect("half");
         assert!(budget.try_reserve(1, 2).is_none() && budget.try_reserve(26, 3).is_none());
@@ -251,8 +253,9 @@ mod tests {
         assert_eq!(budget.held(), 0);
     }
 
+    /// §5.12.4.
     #[test]
-    fn s5_12_4_bytes_are_charged_until_their_last_view_is_dropped() {
+    fn bytes_are_charged_until_their_last_view_is_dropped() {
         let budget = Budget::new(100);
         let mut body =
             charged(Bytes::from_static(b"body, beside"), budget.try_reserve(60, ALL_OF_IT));

@@ -222,8 +222,9 @@ mod tests {
     use super::*;
     use crate::rng::Rng;
 
+    /// §5.12.13.
     #[test]
-    fn s5_12_13_a_call_waits_for_half_of_its_time_or_of_the_drain() {
+    fn a_call_waits_for_half_of_its_time_or_of_the_drain() {
         let at = |secs| Instant::ZERO + Duration::from_secs(secs);
         for (timeout, drain_end, refused_at) in [
             (Some(10), None, 5),
@@ -258,9 +259,9 @@ mod tests {
         }
     }
 
-    /// One call arrives each millisecond, and is cancelled at the age of 40 ms.
+    /// §5.12.13. One call arrives each millisecond, and is cancelled at the age of 40 ms.
     #[test]
-    fn s5_12_13_exactly_the_limit_runs_while_calls_wait_and_nothing_adds_up() {
+    fn exactly_the_limit_runs_while_calls_wait_and_nothing_adds_up() {
         for seed in 0..12 {
             let mut rng = Rng::new(seed);
             let limit = NonZeroUsize::new(3).unwrap();

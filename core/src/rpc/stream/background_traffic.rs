@@ -53,8 +53,9 @@ mod tests {
         Instant::ZERO + Duration::from_millis(ms)
     }
 
+    /// §5.16.6.
     #[test]
-    fn s5_16_6_traffic_is_heavy_for_a_second_after_each_64_kib_within_a_second() {
+    fn traffic_is_heavy_for_a_second_after_each_64_kib_within_a_second() {
         const HALF: u64 = LEN_MIN / 2;
 
         for (case, messages, asked_at, expected) in [

@@ -282,8 +282,9 @@ mod tests {
     use super::*;
     use crate::rpc::types::ids::CallId;
 
+    /// §5.11.3.
     #[test]
-    fn s5_11_3_the_half_that_sends_does_what_its_table_says() {
+    fn the_half_that_sends_does_what_its_table_says() {
         let states: [fn() -> Sending; 5] = [
             || Sending::None,
             || Sending::Held { finishes: false },
@@ -310,8 +311,9 @@ mod tests {
         assert_eq!(granted, [false, false, false, true, true]);
     }
 
+    /// §5.11.5.
     #[test]
-    fn s5_11_5_a_chunk_that_was_refused_may_go_once_it_has_credit() {
+    fn a_chunk_that_was_refused_may_go_once_it_has_credit() {
         let of = StreamRef::Call(CallId { slot: 0, serial: 1 });
         let mut stream =
             Stream::new(of, Priority::Normal, 1_000, Sending::Open(Outflow::new(1_500)), false);

@@ -410,9 +410,10 @@ mod tests {
 
     use super::*;
 
-    /// A peer that opens streams and cancels them, and reads nothing, must not fill memory.
+    /// §5.12.8. A peer that opens streams and cancels them, and reads nothing, must not fill
+    /// memory.
     #[test]
-    fn s5_12_8_grants_that_cannot_be_written_go_with_their_streams() {
+    fn grants_that_cannot_be_written_go_with_their_streams() {
         let mut streams = Streams::new(&Config::default(), None);
         let header = FrameHeader { body_len: 40_000, ..FrameHeader::new(Kind::Data, 1) };
         for serial in 0..1_000 {

@@ -21,8 +21,9 @@ fn count(priorities: &[Priority], wanted: Priority) -> usize {
     priorities.iter().filter(|&&priority| priority == wanted).count()
 }
 
+/// §5.16.1.
 #[test]
-fn s5_16_1_the_priority_is_a_flag_of_the_request() {
+fn the_priority_is_a_flag_of_the_request() {
     let mut pair = Pair::connected();
     pair.call(b"defines the method");
     pair.a.request(pair.now, Request { sharing: BACKGROUND, ..request(b"repair") }).expect("taken");
@@ -79,8 +80,9 @@ fn background_share(normal_len: usize, background_len: usize) -> f64 {
     in_background as f64 / total as f64
 }
 
+/// §5.16.2.
 #[test]
-fn s5_16_2_background_chunks_get_an_eighth_whatever_their_size() {
+fn background_chunks_get_an_eighth_whatever_their_size() {
     const LENS: [usize; 3] = [4_000, 64 << 10, 300_000];
 
     for normal_len in LENS {
@@ -91,8 +93,9 @@ fn s5_16_2_background_chunks_get_an_eighth_whatever_their_size() {
     }
 }
 
+/// §5.16.3.
 #[test]
-fn s5_16_3_background_messages_take_one_lane_and_leave_the_others() {
+fn background_messages_take_one_lane_and_leave_the_others() {
     let mut pair = Pair::connected();
     let body = vec![0; 1 << 20];
     for priority in [Priority::Background, Priority::Normal] {
@@ -114,8 +117,9 @@ fn s5_16_3_background_messages_take_one_lane_and_leave_the_others() {
     assert_matches!(lanes(&normal)[..], [0, 1, 0 | 1], "{normal:?}");
 }
 
+/// §5.16.4.
 #[test]
-fn s5_16_4_background_calls_leave_slots_and_budget_free() {
+fn background_calls_leave_slots_and_budget_free() {
     struct Case {
         name: &'static str,
         config: Config,
@@ -155,8 +159,9 @@ fn s5_16_4_background_calls_leave_slots_and_budget_free() {
     }
 }
 
+/// §5.16.4.
 #[test]
-fn s5_16_4_a_stream_that_waits_only_for_endless_background_streams_is_refused() {
+fn a_stream_that_waits_only_for_endless_background_streams_is_refused() {
     let few_slots = Config { in_flight_max: 16, ..Config::default() };
     let wait_max = few_slots.room_wait_max;
 
@@ -178,8 +183,9 @@ fn s5_16_4_a_stream_that_waits_only_for_endless_background_streams_is_refused() 
     }
 }
 
+/// §5.16.4.
 #[test]
-fn s5_16_4_answers_are_behind_for_each_priority_alone() {
+fn answers_are_behind_for_each_priority_alone() {
     let config = Config { answers_out_max: 100_000, ..Config::default() };
     let mut pair = Pair::with(Config::default(), config);
     pair.b.draw_on(&Budget::new(1 << 20));
@@ -193,9 +199,9 @@ fn s5_16_4_answers_are_behind_for_each_priority_alone() {
     assert!(!pair.b.are_answers_behind(Priority::Normal));
 }
 
-/// Background calls take 900 ms. A normal call with 500 ms left begins all the same.
+/// §5.16.5. Background calls take 900 ms. A normal call with 500 ms left begins all the same.
 #[test]
-fn s5_16_5_slow_background_calls_refuse_no_other_call() {
+fn slow_background_calls_refuse_no_other_call() {
     let mut pair =
         Pair::connected_with(Config::default(), Config { in_flight_max: 1, ..Config::default() });
     let answer_after = |pair: &mut Pair, time| {

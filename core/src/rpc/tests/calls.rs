@@ -22,8 +22,9 @@ fn a_call_goes_there_and_back_both_ways_at_once() {
     assert!(status.code == Code::AppError && status.message == "no" && status.may_have_run());
 }
 
+/// §5.4.1.
 #[test]
-fn s5_4_1_ids_take_turns_over_64_slots_and_raise_their_generation() {
+fn ids_take_turns_over_64_slots_and_raise_their_generation() {
     let mut pair = Pair::connected();
     let mut seen = Vec::new();
     for _ in 0..200 {
@@ -42,8 +43,9 @@ fn s5_4_1_ids_take_turns_over_64_slots_and_raise_their_generation() {
     assert_eq!(numbers.len(), 200);
 }
 
+/// §5.4.2.
 #[test]
-fn s5_4_2_a_response_to_no_open_call_is_dropped_and_counted() {
+fn a_response_to_no_open_call_is_dropped_and_counted() {
     let mut connection = beside_a_hand_written_peer(Config::default());
     let call = connection.request(start(), request(b"x")).expect("taken");
     let answer = |id: u32, len: usize| {
@@ -60,8 +62,9 @@ fn s5_4_2_a_response_to_no_open_call_is_dropped_and_counted() {
     assert_eq!(connection.stats().late_replies, 5);
 }
 
+/// §5.4.3.
 #[test]
-fn s5_4_3_cancel_is_felt_and_nothing_is_sent_back() {
+fn cancel_is_felt_and_nothing_is_sent_back() {
     let mut pair = Pair::connected();
     let (call, inbound) = pair.call(b"x");
     assert!(pair.a.cancel(pair.now, call));
@@ -74,8 +77,9 @@ fn s5_4_3_cancel_is_felt_and_nothing_is_sent_back() {
     assert_eq!((pair.a.calls_open(), pair.b.inbound_open()), (0, 0));
 }
 
+/// §5.4.3.
 #[test]
-fn s5_4_3_a_response_that_crosses_a_cancel_or_a_deadline_is_late() {
+fn a_response_that_crosses_a_cancel_or_a_deadline_is_late() {
     for is_cancel in [true, false] {
         let mut pair = Pair::connected();
         let call = pair.a.request(pair.now, within(10 * MS, b"x")).expect("taken");
@@ -95,8 +99,9 @@ fn s5_4_3_a_response_that_crosses_a_cancel_or_a_deadline_is_late() {
     }
 }
 
+/// §5.4.4.
 #[test]
-fn s5_4_4_a_cancel_of_no_open_call_is_counted() {
+fn a_cancel_of_no_open_call_is_counted() {
     let mut connection = beside_a_hand_written_peer(Config::default());
     deliver(&mut connection, start(), &bare(Kind::Cancel, 77), usize::MAX);
     deliver(&mut connection, start(), &raw_request(1, NO_TIMEOUT, b"x"), usize::MAX);
@@ -105,8 +110,9 @@ fn s5_4_4_a_cancel_of_no_open_call_is_counted() {
     assert_eq!(connection.inbound_open(), 1, "another generation's cancel is not this call's");
 }
 
+/// §5.4.5.
 #[test]
-fn s5_4_5_a_taken_or_forbidden_slot_is_answered_overloaded() {
+fn a_taken_or_forbidden_slot_is_answered_overloaded() {
     let mut connection =
         beside_a_hand_written_peer(Config { in_flight_max: 4, ..Config::default() });
     for call in [3, 4, 3 | 1 << 14, u32::MAX] {
@@ -128,8 +134,9 @@ fn s5_4_5_a_taken_or_forbidden_slot_is_answered_overloaded() {
     assert_eq!((connection.stats().refused, connection.is_closed()), (7, false));
 }
 
+/// §5.4.6.
 #[test]
-fn s5_4_6_no_time_left_means_no_event() {
+fn no_time_left_means_no_event() {
     let mut connection = beside_a_hand_written_peer(Config::default());
     for len in [1, 9_000] {
         deliver(&mut connection, start(), &raw_request(1, 0, &vec![1; len]), usize::MAX);
@@ -147,8 +154,9 @@ fn s5_4_6_no_time_left_means_no_event() {
     assert!(drain(&mut connection, start()).is_empty());
 }
 
+/// §5.4.7.
 #[test]
-fn s5_4_7_a_deadline_ends_the_call_at_both_ends() {
+fn a_deadline_ends_the_call_at_both_ends() {
     let mut pair = Pair::connected();
     pair.a.request(pair.now, within(10 * MS, b"x")).expect("taken");
     pair.pump();
@@ -166,10 +174,10 @@ fn s5_4_7_a_deadline_ends_the_call_at_both_ends() {
     assert_eq!(pair.b.respond(pair.now, inbound, Ok(Body::EMPTY)), Err(RespondError::Ended));
 }
 
-/// A request that is queued behind a slow reader can still leave and run after its deadline, so its
-/// status must not say that it was never sent.
+/// §5.5.3. A request that is queued behind a slow reader can still leave and run after its
+/// deadline, so its status must not say that it was never sent.
 #[test]
-fn s5_5_3_a_queued_request_whose_deadline_passes_may_still_run() {
+fn a_queued_request_whose_deadline_passes_may_still_run() {
     let mut pair = Pair::connected();
     let call = pair.a.request(pair.now, within(10 * MS, b"x")).expect("taken");
     pair.a.handle_timeout(later(pair.now, 10 * MS));
@@ -226,8 +234,9 @@ fn what_a_cancelled_call_held_is_given_out() {
     assert!(bytes.is_unique());
 }
 
+/// §5.5.1.
 #[test]
-fn s5_5_1_codes_round_trip_and_unknown_ones_stay_numbers() {
+fn codes_round_trip_and_unknown_ones_stay_numbers() {
     for raw in 1..=300 {
         assert_eq!(Code::from_raw(raw).get(), raw);
     }
@@ -253,8 +262,9 @@ fn s5_5_1_codes_round_trip_and_unknown_ones_stay_numbers() {
     assert!(ran(Code::AppError) && ran(Code::Internal));
 }
 
+/// §5.5.1.
 #[test]
-fn s5_5_1_a_failure_that_claims_to_be_code_0_stays_a_failure() {
+fn a_failure_that_claims_to_be_code_0_stays_a_failure() {
     let mut pair = Pair::connected();
     let (_, inbound) = pair.call(b"x");
     pair.b.respond(pair.now, inbound, Err(Status::new(Code::Other(0), "odd"))).expect("open");
@@ -262,8 +272,9 @@ fn s5_5_1_a_failure_that_claims_to_be_code_0_stays_a_failure() {
     assert_eq!(status(&mut pair.a).code, Code::Internal);
 }
 
+/// §5.5.2.
 #[test]
-fn s5_5_2_messages_are_cut_and_repaired() {
+fn messages_are_cut_and_repaired() {
     let mut pair = Pair::connected();
     // The prefix shifts the two-byte characters, so the length limit falls between two characters
     // in one case, and inside a character in the other.
@@ -284,9 +295,9 @@ fn s5_5_2_messages_are_cut_and_repaired() {
     assert!(status(&mut connection).message.len() <= 3 * 1_024);
 }
 
-/// §5.6.1, §5.6.7
+/// §5.6, §5.6.1, §5.6.7
 #[test]
-fn s5_6_one_way_and_gossip_arrive_small_before_large_and_want_nothing_back() {
+fn one_way_and_gossip_arrive_small_before_large_and_want_nothing_back() {
     let mut pair = Pair::connected();
     pair.a.try_one_way(pair.now, request(b"first")).expect("taken");
     pair.a.gossip(pair.now, &[7; 100_000]).expect("taken");

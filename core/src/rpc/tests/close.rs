@@ -5,8 +5,9 @@ use core::assert_matches;
 use super::*;
 use crate::rpc::wire::frame::NO_TIMEOUT;
 
+/// §5.5.4.
 #[test]
-fn s5_5_4_the_end_says_which_requests_had_left() {
+fn the_end_says_which_requests_had_left() {
     for is_peer_gone in [false, true] {
         let mut pair = Pair::connected();
         let (left, _) = pair.call(b"left");
@@ -52,8 +53,9 @@ fn s5_5_4_the_end_says_which_requests_had_left() {
     }
 }
 
+/// §5.8.1.
 #[test]
-fn s5_8_1_silence_is_probed_and_then_ends_the_connection() {
+fn silence_is_probed_and_then_ends_the_connection() {
     let config = Config::default();
     for (is_in_use, interval) in [(false, config.keepalive_idle), (true, config.keepalive_calls)] {
         let mut pair = Pair::connected();
@@ -77,8 +79,9 @@ fn s5_8_1_silence_is_probed_and_then_ends_the_connection() {
     }
 }
 
+/// §5.8.1.
 #[test]
-fn s5_8_1_any_byte_counts() {
+fn any_byte_counts() {
     let config = Config::default();
     let mut connection = beside_a_hand_written_peer(config.clone());
     let mut now = later(start(), config.keepalive_idle);
@@ -92,8 +95,9 @@ fn s5_8_1_any_byte_counts() {
     assert!(!connection.is_closed());
 }
 
+/// §5.8.2.
 #[test]
-fn s5_8_2_early_timeouts_are_no_ops_and_due_ones_move_time_on() {
+fn early_timeouts_are_no_ops_and_due_ones_move_time_on() {
     let mut pair = Pair::connected();
     pair.a.request(pair.now, within(20 * MS, b"x")).expect("taken");
     let mut fired = 0;
@@ -112,8 +116,9 @@ fn s5_8_2_early_timeouts_are_no_ops_and_due_ones_move_time_on() {
     assert_eq!(fired, 3, "the call, the ping, the end");
 }
 
+/// §5.9.6.
 #[test]
-fn s5_9_6_a_peer_that_is_shut_out_finishes_its_open_calls_and_begins_nothing() {
+fn a_peer_that_is_shut_out_finishes_its_open_calls_and_begins_nothing() {
     let mut pair = Pair::connected();
     let (call, inbound) = pair.call(b"open");
     // A sends these before it receives the go-away.
@@ -148,8 +153,9 @@ fn s5_9_6_a_peer_that_is_shut_out_finishes_its_open_calls_and_begins_nothing() {
     assert_eq!(pair.b.stats().gossip_dropped, 1);
 }
 
+/// §5.9.1.
 #[test]
-fn s5_9_1_what_crosses_a_go_away_is_handled() {
+fn what_crosses_a_go_away_is_handled() {
     let mut pair = Pair::connected();
     for body in [&[1; 10][..], &[1; 20_000]] {
         pair.a.request(pair.now, request(body)).expect("taken");
@@ -161,8 +167,9 @@ fn s5_9_1_what_crosses_a_go_away_is_handled() {
     assert_eq!(events(&mut pair.b).iter().filter(is_new).count(), 4);
 }
 
+/// §5.9.1.
 #[test]
-fn s5_9_1_what_follows_the_go_away_of_its_sender_is_refused() {
+fn what_follows_the_go_away_of_its_sender_is_refused() {
     let mut pair = Pair::connected();
     pair.call(b"keeps the connection open");
     pair.a.frame_buffer.plain(FrameHeader::new(Kind::GoAway, 0), &[]);
@@ -172,10 +179,10 @@ fn s5_9_1_what_follows_the_go_away_of_its_sender_is_refused() {
     assert_eq!((pair.b.stats().refused, pair.b.stats().one_way_dropped), (1, 1));
 }
 
-/// Small frames overtake large ones, and a go-away is small: it must not overtake what is to be
-/// read before it.
+/// §5.9.1. Small frames overtake large ones, and a go-away is small: it must not overtake what is
+/// to be read before it.
 #[test]
-fn s5_9_1_no_request_comes_after_a_go_away() {
+fn no_request_comes_after_a_go_away() {
     for peer_begins in [true, false] {
         let slow = Config { transmit_len_max: 4_096, ..Config::default() };
         let mut pair = Pair::connected_with(slow, Config::default());
@@ -216,8 +223,9 @@ fn s5_9_1_no_request_comes_after_a_go_away() {
     }
 }
 
+/// §5.9.2.
 #[test]
-fn s5_9_2_idle_sides_drain_at_once_whoever_begins() {
+fn idle_sides_drain_at_once_whoever_begins() {
     for both in [false, true] {
         let mut pair = Pair::connected();
         pair.a.go_away(pair.now);
@@ -237,8 +245,9 @@ fn s5_9_2_idle_sides_drain_at_once_whoever_begins() {
     assert_eq!(closed(&mut pair.a), Some(CloseReason::Drained), "before the hello too");
 }
 
+/// §5.9.3.
 #[test]
-fn s5_9_3_a_drain_ends_in_time() {
+fn a_drain_ends_in_time() {
     let config = Config { drain_timeout: 100 * MS, ..Config::default() };
     let mut pair = Pair::connected_with(config, Config::default());
     let (call, _) = pair.call(b"never answered");
@@ -265,16 +274,18 @@ fn replaced() -> Pair {
     pair
 }
 
+/// §5.9.3.
 #[test]
-fn s5_9_3_a_replaced_connection_keeps_its_calls_until_it_goes_away() {
+fn a_replaced_connection_keeps_its_calls_until_it_goes_away() {
     let mut pair = replaced();
     pair.b.go_away(pair.now);
     pair.pass(100 * MS);
     assert_eq!(closed(&mut pair.b), Some(CloseReason::DrainTimeout));
 }
 
+/// §5.9.6.
 #[test]
-fn s5_9_6_both_ends_name_why_trust_was_lost() {
+fn both_ends_name_why_trust_was_lost() {
     use crate::rpc::Distrust::{Expired, KeyRemoved, Other, Revoked};
     for why in [KeyRemoved, Revoked, Expired, Other] {
         let mut pair = replaced();
@@ -286,8 +297,9 @@ fn s5_9_6_both_ends_name_why_trust_was_lost() {
     }
 }
 
+/// §5.9.4.
 #[test]
-fn s5_9_4_the_peers_calls_end_with_the_connection() {
+fn the_peers_calls_end_with_the_connection() {
     let mut connection = beside_a_hand_written_peer(Config::default());
     deliver(&mut connection, start(), &raw_request(1, NO_TIMEOUT, b"x"), usize::MAX);
     let id = inbound_ids(&events(&mut connection))[0];

@@ -30,8 +30,9 @@ fn deep(depth: u8, body: &[u8]) -> Request<'_> {
     Request { depth, ..request(body) }
 }
 
+/// §5.12.8.
 #[test]
-fn s5_12_8_bad_grants_end_the_connection_and_the_largest_is_no_overflow() {
+fn bad_grants_end_the_connection_and_the_largest_is_no_overflow() {
     let window = u64::from(WINDOW);
     let cases = [
         (vec![grant(1, 0, 0, window - 1)], true),
@@ -58,8 +59,9 @@ fn s5_12_8_bad_grants_end_the_connection_and_the_largest_is_no_overflow() {
     }
 }
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_chunks_without_credit_end_the_connection() {
+fn chunks_without_credit_end_the_connection() {
     let floods: [(&str, Vec<u8>, u32); 4] = [
         ("chunks", data(1, 0, &[0; 1_000]), charge_of(1_000)),
         ("empty chunks", data(1, 0, &[]), charge_of(0)),
@@ -82,8 +84,9 @@ fn s5_12_6_chunks_without_credit_end_the_connection() {
     }
 }
 
+/// §5.12.5.
 #[test]
-fn s5_12_5_a_chunk_is_no_longer_than_its_call_declares() {
+fn a_chunk_is_no_longer_than_its_call_declares() {
     let mut half = Half::open(false, Shape::BIDIRECTIONAL);
     let len = 64 * 1024 + 1;
     let len_max = 64 * 1024;
@@ -117,8 +120,9 @@ fn send_whatever_the_budget(end: &mut Connection) {
     peer.request_budget = u32::MAX;
 }
 
+/// §5.12.3.
 #[test]
-fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it() {
+fn a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it() {
     // The caller uses depth 0's half of the budget. Eight of these bodies fit.
     let mut pair = Pair::connected_with(tight(), Config { request_budget: 2 << 20, ..tight() });
     let body = vec![1; 120_000];
@@ -161,9 +165,10 @@ fn s5_12_3_a_burst_of_large_requests_waits_at_the_caller_and_small_ones_pass_it(
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
-/// Handlers may keep their requests for ever, so the receiver refuses a request that does not fit.
+/// §5.12.3. Handlers may keep their requests for ever, so the receiver refuses a request that does
+/// not fit.
 #[test]
-fn s5_12_3_a_request_beyond_the_sum_of_all_depths_is_refused() {
+fn a_request_beyond_the_sum_of_all_depths_is_refused() {
     let mut pair = Pair::connected_with(tight(), tight());
     send_whatever_the_budget(&mut pair.a);
     let body = vec![1; 120_000];
@@ -203,8 +208,9 @@ fn s5_12_3_a_request_beyond_the_sum_of_all_depths_is_refused() {
     pair.call(&body);
 }
 
+/// §5.12.4.
 #[test]
-fn s5_12_4_a_request_is_charged_until_the_last_view_is_dropped_also_after_the_connection() {
+fn a_request_is_charged_until_the_last_view_is_dropped_also_after_the_connection() {
     let mut pair = Pair::connected();
     let beside = [Bytes::from(vec![2; 30_000])];
     let with = Request { attachments: &beside, ..request(&[1; 60_000]) };
@@ -225,8 +231,9 @@ fn s5_12_4_a_request_is_charged_until_the_last_view_is_dropped_also_after_the_co
     assert_eq!(budget.held(), 0);
 }
 
+/// §5.12.4.
 #[test]
-fn s5_12_4_a_driver_that_takes_the_charges_decides_when_they_end() {
+fn a_driver_that_takes_the_charges_decides_when_they_end() {
     let mut pair = Pair::connected();
     pair.b.hand_over_charges();
     pair.a.request(pair.now, request(&[1; 60_000])).expect("taken");
@@ -256,8 +263,9 @@ fn s5_12_4_a_driver_that_takes_the_charges_decides_when_they_end() {
     assert_eq!(budget.held(), 0);
 }
 
+/// §5.12.3.
 #[test]
-fn s5_12_3_a_refusal_aborts_the_fragments_that_are_left() {
+fn a_refusal_aborts_the_fragments_that_are_left() {
     let slow = Config { transmit_len_max: 20_000, ..Config::default() };
     let mut pair = Pair::connected_with(slow, Config { request_budget: 2 << 20, ..tight() });
     send_whatever_the_budget(&mut pair.a);
@@ -284,8 +292,9 @@ fn s5_12_3_a_refusal_aborts_the_fragments_that_are_left() {
     pair.call(b"the lane is free");
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_calls_without_room_wait_in_order_and_begin_when_there_is_some() {
+fn calls_without_room_wait_in_order_and_begin_when_there_is_some() {
     let narrow = Config { in_flight_max: 4, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), narrow);
     let calls: Vec<CallId> =
@@ -315,8 +324,9 @@ fn s5_12_2_calls_without_room_wait_in_order_and_begin_when_there_is_some() {
     assert!(order.is_sorted(), "{order:?}");
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_a_call_behind_a_shallower_one_waits_no_longer_than_it_may_and_was_never_sent() {
+fn a_call_behind_a_shallower_one_waits_no_longer_than_it_may_and_was_never_sent() {
     let narrow = Config { in_flight_max: 1, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), narrow);
     let wait = Config::default().room_wait_max;
@@ -338,8 +348,9 @@ fn s5_12_2_a_call_behind_a_shallower_one_waits_no_longer_than_it_may_and_was_nev
     assert!(events(&mut pair.a).is_empty() && pair.a.number_of(second).is_some());
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_the_wait_for_room_begins_with_the_peers_hello() {
+fn the_wait_for_room_begins_with_the_peers_hello() {
     let mut pair = Pair::with(Config::default(), Config { in_flight_max: 1, ..Config::default() });
     // Open two streams. The first gets the only slot and never ends, so the second has to wait.
     for _ in 0..2 {
@@ -356,8 +367,9 @@ fn s5_12_2_the_wait_for_room_begins_with_the_peers_hello() {
     assert_eq!(status(&mut pair.a).code, Code::Overloaded);
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_what_waits_for_room_is_bounded_and_given_up_at_once() {
+fn what_waits_for_room_is_bounded_and_given_up_at_once() {
     let few = Config { waiting_calls_max: 20, waiting_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(few, Config { in_flight_max: 1, ..Config::default() });
     pair.call(b"holds the slot");
@@ -387,8 +399,9 @@ fn s5_12_2_what_waits_for_room_is_bounded_and_given_up_at_once() {
     );
 }
 
+/// §5.12.5.
 #[test]
-fn s5_12_5_a_stream_is_promised_its_reserve_or_refused() {
+fn a_stream_is_promised_its_reserve_or_refused() {
     // Each stream reserves a little over 64 KiB, so three fit into 256 KiB.
     let mut pair = Pair::connected_with(Config::default(), tight());
     // The caller ignores the limit in the hello.
@@ -428,9 +441,9 @@ fn s5_12_5_a_stream_is_promised_its_reserve_or_refused() {
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
-/// A reserve is freed only when its stream has ended and all of its chunks are released.
+/// §5.12.5. A reserve is freed only when its stream has ended and all of its chunks are released.
 #[test]
-fn s5_12_5_chunks_that_nobody_takes_keep_their_reserve() {
+fn chunks_that_nobody_takes_keep_their_reserve() {
     let mut pair = Pair::connected();
     let (ours, _, id) = pair.open(Shape::CLIENT_STREAMING);
     pair.a.send(pair.now, ours, (&[1; 50_000]).into(), &[]).expect("room");
@@ -442,8 +455,9 @@ fn s5_12_5_chunks_that_nobody_takes_keep_their_reserve() {
     assert_eq!(pair.b.streams.reserves.held(), 0);
 }
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_a_window_that_is_not_read_grows_into_half_of_the_pool() {
+fn a_window_that_is_not_read_grows_into_half_of_the_pool() {
     // Each window grows to at most a quarter of 256 KiB. Of those 64 KiB, 47 KiB exceed the
     // reserve.
     let mut pair = Pair::connected_with(Config::default(), tight());
@@ -464,8 +478,9 @@ fn s5_12_6_a_window_that_is_not_read_grows_into_half_of_the_pool() {
     assert_eq!(windows, [large, large, small, small, small, small, small, small]);
 }
 
+/// §5.12.7.
 #[test]
-fn s5_12_7_answers_that_nobody_takes_are_kept_while_the_node_has_memory() {
+fn answers_that_nobody_takes_are_kept_while_the_node_has_memory() {
     // Four answers of the largest size fit the connection, and three more fit the node's budget.
     let node = Budget::new(700_000);
     let mut pair = Pair::with(tight(), Config::default());
@@ -492,8 +507,9 @@ fn s5_12_7_answers_that_nobody_takes_are_kept_while_the_node_has_memory() {
     nothing_is_held(&mut pair.a);
 }
 
+/// §5.12.7.
 #[test]
-fn s5_12_7_answers_that_wait_draw_on_the_overflow_until_they_leave() {
+fn answers_that_wait_draw_on_the_overflow_until_they_leave() {
     let node = Budget::new(300_000);
     let overflow = node.overflow().expect("a node has one");
     let mut pair = Pair::with(Config::default(), tight());
@@ -512,8 +528,9 @@ fn s5_12_7_answers_that_wait_draw_on_the_overflow_until_they_leave() {
     assert_eq!((overflow.held(), pair.b.are_answers_behind(Priority::Normal)), (0, false));
 }
 
+/// §5.7.4.
 #[test]
-fn s5_7_4_what_a_callee_keeps_of_answers_that_wait_is_bounded() {
+fn what_a_callee_keeps_of_answers_that_wait_is_bounded() {
     let config = Config { answers_out_max: 100_000, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), config);
     let ids: Vec<InboundId> = (0..4).map(|_| pair.call(b"x").1).collect();
@@ -529,10 +546,10 @@ fn s5_7_4_what_a_callee_keeps_of_answers_that_wait_is_bounded() {
     assert!(status.code == Code::Overloaded && status.may_have_run());
 }
 
-/// Requests that wait for a slot, and answers that wait for credit, block neither chunks nor
-/// gossip.
+/// §5.7.4. Requests that wait for a slot, and answers that wait for credit, block neither chunks
+/// nor gossip.
 #[test]
-fn s5_7_4_what_waits_for_room_does_not_count_against_what_waits_for_the_socket() {
+fn what_waits_for_room_does_not_count_against_what_waits_for_the_socket() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let narrow = Config { in_flight_max: 2, response_window: 16 * 1024, ..small.clone() };
     let mut pair = Pair::connected_with(narrow.clone(), narrow);
@@ -559,8 +576,9 @@ fn s5_7_4_what_waits_for_room_does_not_count_against_what_waits_for_the_socket()
     drop(kept);
 }
 
+/// §5.7.4.
 #[test]
-fn s5_7_4_a_stream_may_always_have_one_chunk_waiting() {
+fn a_stream_may_always_have_one_chunk_waiting() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(small, Config::default());
     let shape = Shape::CLIENT_STREAMING;
@@ -585,8 +603,9 @@ fn s5_7_4_a_stream_may_always_have_one_chunk_waiting() {
     assert_matches!(emitted[..], [Event::Sendable(a), Event::Sendable(b)] if [a, b] == [one, other]);
 }
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_what_is_late_or_aborted_is_not_charged() {
+fn what_is_late_or_aborted_is_not_charged() {
     let mut half = Half::open(false, Shape::BIDIRECTIONAL);
     half.end_call();
     let ext = extension(0, NO_TIMEOUT);
@@ -605,8 +624,9 @@ fn s5_12_6_what_is_late_or_aborted_is_not_charged() {
     nothing_is_held(&mut half.end);
 }
 
+/// §5.12.8.
 #[test]
-fn s5_12_8_grants_are_few_and_a_peer_that_does_not_read_gets_none() {
+fn grants_are_few_and_a_peer_that_does_not_read_gets_none() {
     let mut half = Half::open(false, Shape::CLIENT_STREAMING);
     let mut sent = 0;
     loop {
@@ -624,8 +644,9 @@ fn s5_12_8_grants_are_few_and_a_peer_that_does_not_read_gets_none() {
     assert_eq!(sent, WINDOW / charge_of(5_000));
 }
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_windows_grow_to_their_limit_on_a_long_fast_path_and_not_on_a_short_one() {
+fn windows_grow_to_their_limit_on_a_long_fast_path_and_not_on_a_short_one() {
     let roomy = Config {
         stream_pool_max: 4 << 20,
         stream_window: 32 * 1024,
@@ -709,7 +730,7 @@ fn a_slow_consumer_blocks_its_own_stream_and_no_other() {
 
 /// §5.12.9.
 #[test]
-fn s5_12_9_connections_of_one_node_share_its_budget() {
+fn connections_of_one_node_share_its_budget() {
     let node = Budget::new(300_000);
     let mut peers = [(); 2].map(|()| {
         let mut end = connection(1, Config::default());
@@ -738,8 +759,9 @@ fn s5_12_9_connections_of_one_node_share_its_budget() {
     assert_eq!(events(&mut peers[1]).len(), 1);
 }
 
+/// §5.7.7.
 #[test]
-fn s5_7_7_what_a_peer_can_make_a_node_hold_is_bounded() {
+fn what_a_peer_can_make_a_node_hold_is_bounded() {
     let config = Config { in_flight_max: 8, events_max: 32, ..tight() };
     let bound = config.held_max();
     let mut most = 0;
@@ -806,9 +828,9 @@ fn s5_7_7_what_a_peer_can_make_a_node_hold_is_bounded() {
     assert!(most > 500_000, "the peers reach something: {most}");
 }
 
-/// A hand-written peer fills every buffer. Memory use must end just below `held_max`.
+/// §5.7.7. A hand-written peer fills every buffer. Memory use must end just below `held_max`.
 #[test]
-fn s5_7_7_the_worst_peer_fills_what_it_can_and_no_more() {
+fn the_worst_peer_fills_what_it_can_and_no_more() {
     let config = Config { in_flight_max: 16, events_max: 64, ..tight() };
     let bound = config.held_max();
     let mut end = beside_a_hand_written_peer(config.clone());
@@ -850,7 +872,7 @@ fn s5_7_7_the_worst_peer_fills_what_it_can_and_no_more() {
 /// §5.12.7: an answer that waits for credit is not part of `socket_len`, and is dropped when its
 /// call ends.
 #[test]
-fn s5_12_7_answers_of_calls_that_have_ended_count_no_more() {
+fn answers_of_calls_that_have_ended_count_no_more() {
     let narrow = Config { response_window: 16_384, ..Config::default() };
     let mut pair = Pair::connected_with(narrow, Config::default());
     // Act as a caller that limits answers by a credit window.

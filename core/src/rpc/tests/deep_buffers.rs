@@ -86,16 +86,18 @@ impl Download {
 const SLOWEST_MAX: Duration = Duration::from_millis(240);
 const CHUNK_LENS: [usize; 4] = [4_000, 16_000, 60_000, 64 << 10];
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_a_window_stops_growing_when_it_has_filled_the_path() {
+fn a_window_stops_growing_when_it_has_filled_the_path() {
     for chunk_len in CHUNK_LENS {
         let slowest = Download::new(chunk_len).slowest_call(Sharing::default(), 1, 4_000 * MS);
         assert!(slowest <= SLOWEST_MAX, "{slowest:?} beside chunks of {chunk_len}");
     }
 }
 
+/// §5.16.6.
 #[test]
-fn s5_16_6_finished_background_calls_widen_no_window() {
+fn finished_background_calls_widen_no_window() {
     for (len, pause) in [(1, Duration::ZERO), (1 << 20, 1_001 * MS)] {
         let mut download = Download::new(64 << 10);
         download.call(BACKGROUND, len);
@@ -106,9 +108,9 @@ fn s5_16_6_finished_background_calls_widen_no_window() {
     }
 }
 
-/// The calls add up to several times 64 KiB.
+/// §5.16.6. The calls add up to several times 64 KiB.
 #[test]
-fn s5_16_6_a_trickle_of_background_calls_widens_no_window() {
+fn a_trickle_of_background_calls_widens_no_window() {
     let slowest = Download::new(64 << 10).slowest_call(BACKGROUND, 1_000, 20_000 * MS);
     assert!(slowest <= SLOWEST_MAX, "{slowest:?}");
 }

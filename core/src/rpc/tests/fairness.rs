@@ -40,8 +40,9 @@ fn served(pair: &mut Pair) -> Vec<Vec<u8>> {
     }
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_callers_take_turns_and_the_calls_of_one_stay_in_order() {
+fn callers_take_turns_and_the_calls_of_one_stay_in_order() {
     let mut pair = pair_with_slots(1);
     let asked: &[(u64, &[u8])] = &[
         (1, b"a1"),
@@ -62,9 +63,9 @@ fn s5_12_2_callers_take_turns_and_the_calls_of_one_stay_in_order() {
     assert_eq!(served(&mut pair), expected);
 }
 
-/// However many calls one caller makes, another one's call waits for one of them.
+/// §5.12.2. However many calls one caller makes, another one's call waits for one of them.
 #[test]
-fn s5_12_2_a_caller_with_many_calls_holds_up_no_other_one() {
+fn a_caller_with_many_calls_holds_up_no_other_one() {
     for len in [10, 9_000] {
         let mut pair = pair_with_slots(4);
         for _ in 0..3_000 {
@@ -101,9 +102,9 @@ fn arrived_before(pair: &mut Pair, first: u8) -> usize {
     }
 }
 
-/// One caller cannot fill the wait queue, and its cancelled calls free their places.
+/// §5.12.2. One caller cannot fill the wait queue, and its cancelled calls free their places.
 #[test]
-fn s5_12_2_a_caller_leaves_room_for_others() {
+fn a_caller_leaves_room_for_others() {
     let few = Config { waiting_calls_max: 100, ..Config::default() };
     let mut pair = Pair::connected_with(few, Config { in_flight_max: 1, ..Config::default() });
     pair.call(b"holds the slot");
@@ -123,10 +124,10 @@ fn s5_12_2_a_caller_leaves_room_for_others() {
     }
 }
 
-/// One caller cannot fill `waiting_len_max` with many calls, but its first call is accepted if it
-/// fits.
+/// §5.12.2. One caller cannot fill `waiting_len_max` with many calls, but its first call is
+/// accepted if it fits.
 #[test]
-fn s5_12_2_a_caller_leaves_bytes_for_others() {
+fn a_caller_leaves_bytes_for_others() {
     let few = Config { waiting_len_max: 1 << 20, ..Config::default() };
     let mut pair = Pair::connected_with(few, Config { in_flight_max: 1, ..Config::default() });
     pair.call(b"holds the slot");
@@ -137,11 +138,11 @@ fn s5_12_2_a_caller_leaves_bytes_for_others() {
     pair.a.request(pair.now, of(3, &[3; 200_000])).expect("room");
 }
 
-/// Calls of several callers are cancelled, answered or timed out at random. The queues must not
-/// grow beyond the waiting calls.
+/// §5.12.2. Calls of several callers are cancelled, answered or timed out at random. The queues
+/// must not grow beyond the waiting calls.
 #[test]
 #[ignore = "slow"]
-fn s5_12_2_whatever_callers_do_each_call_ends_once_and_in_the_order_of_its_caller() {
+fn whatever_callers_do_each_call_ends_once_and_in_the_order_of_its_caller() {
     for seed in 0..60 {
         let mut rng = crate::rng::Rng::new(seed);
         let mut pair = pair_with_slots(3);
@@ -199,10 +200,10 @@ fn s5_12_2_whatever_callers_do_each_call_ends_once_and_in_the_order_of_its_calle
     }
 }
 
-/// Queues of one depth take turns too: however many small calls wait, a large one and a stream are
-/// not kept out, and the other way round.
+/// §5.12.2. Queues of one depth take turns too: however many small calls wait, a large one and a
+/// stream are not kept out, and the other way round.
 #[test]
-fn s5_12_2_calls_of_one_class_keep_no_other_class_out() {
+fn calls_of_one_class_keep_no_other_class_out() {
     for crowd in [10, 9_000] {
         let mut pair = pair_with_slots(4);
         for _ in 0..500 {
@@ -219,9 +220,9 @@ fn s5_12_2_calls_of_one_class_keep_no_other_class_out() {
     }
 }
 
-/// A large message that takes long to write does not block other calls (§5.7.4).
+/// §5.12.2. A large message that takes long to write does not block other calls (§5.7.4).
 #[test]
-fn s5_12_2_a_large_message_that_waits_for_the_socket_holds_up_no_call() {
+fn a_large_message_that_waits_for_the_socket_holds_up_no_call() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(small, Config::default());
     pair.a.request(pair.now, of(1, &vec![1; 8 << 20])).expect("taken");

@@ -18,9 +18,9 @@ fn are_aligned(all: &[Bytes]) -> bool {
     all.iter().all(|bytes| bytes.as_ptr().addr().is_multiple_of(16))
 }
 
-/// §5.3.6: chunks can have attachments too.
+/// §5.3.5, §5.3.6: chunks can have attachments too.
 #[test]
-fn s5_3_5_attachments_of_every_size_arrive_beside_every_message() {
+fn attachments_of_every_size_arrive_beside_every_message() {
     let cases: [&[usize]; 6] =
         [&[0], &[1, 15, 16, 17, 0], &[9_000], &[100_000, 3, 300_000], &[1; 16], &[30_000; 16]];
     for (lens, chunk) in cases.iter().flat_map(|lens| [(lens, usize::MAX), (lens, 1_001)]) {
@@ -77,9 +77,9 @@ fn s5_3_5_attachments_of_every_size_arrive_beside_every_message() {
     }
 }
 
+/// §5.3.5.
 #[test]
-fn s5_3_5_too_many_attachments_are_refused_by_their_sender_and_end_the_connection_at_their_reader()
-{
+fn too_many_attachments_are_refused_by_their_sender_and_end_the_connection_at_their_reader() {
     let mut pair = Pair::connected();
     let many = vec![Bytes::new(); 17];
     let with = Request { attachments: &many, ..request(b"") };
@@ -127,8 +127,9 @@ fn s5_3_5_too_many_attachments_are_refused_by_their_sender_and_end_the_connectio
     }
 }
 
+/// §5.10.2.
 #[test]
-fn s5_10_2_lanes_misused_end_the_connection() {
+fn lanes_misused_end_the_connection() {
     let begin = |lane| first(Kind::Data, 1, 0, lane, 100, &[]);
     let other = first(Kind::OneWay, 0, 0, 2, 64, &extension(0, NO_TIMEOUT));
     let cases: Vec<(&str, Vec<u8>)> = vec![
@@ -170,9 +171,10 @@ fn s5_10_2_lanes_misused_end_the_connection() {
     }
 }
 
+/// §5.10.1.
 #[test]
 #[ignore = "slow"]
-fn s5_10_1_lanes_interleave_in_any_order_and_every_split_gives_the_same() {
+fn lanes_interleave_in_any_order_and_every_split_gives_the_same() {
     let lens = [100u32, 64, 9_000, 40];
     let mut stream = Vec::new();
     for (lane, len) in (0..).zip(lens) {
@@ -262,8 +264,9 @@ fn long_streams_split_around_every_frame_give_the_same_events() {
     }
 }
 
+/// §5.10.3.
 #[test]
-fn s5_10_3_a_request_that_is_aborted_was_never_made() {
+fn a_request_that_is_aborted_was_never_made() {
     let mut pair = Pair::connected_with(
         Config { transmit_len_max: 10_000, ..Config::default() },
         Config::default(),
@@ -283,8 +286,9 @@ fn s5_10_3_a_request_that_is_aborted_was_never_made() {
     pair.call(&[2; 500_000]);
 }
 
+/// §5.10.4.
 #[test]
-fn s5_10_4_fragments_of_what_is_refused_are_skipped() {
+fn fragments_of_what_is_refused_are_skipped() {
     let config = Config { message_len_max: 50_000, in_flight_max: 2, ..Config::default() };
     let mut connection = beside_a_hand_written_peer(config);
     let ext = extension(0, NO_TIMEOUT);
@@ -314,8 +318,9 @@ fn s5_10_4_fragments_of_what_is_refused_are_skipped() {
     assert_eq!((connection.requests_held(), connection.budgets.untaken.held()), (0, 0));
 }
 
+/// §5.10.5.
 #[test]
-fn s5_10_5_a_small_call_overtakes_large_ones_at_the_next_write() {
+fn a_small_call_overtakes_large_ones_at_the_next_write() {
     let config = Config::default();
     let mut pair = Pair::connected();
     let (of, ..) = pair.open(Shape::CLIENT_STREAMING);
@@ -341,8 +346,9 @@ fn s5_10_5_a_small_call_overtakes_large_ones_at_the_next_write() {
     assert!(position <= config.fragment_len + 1_024, "{position} bytes ahead, {header:?}");
 }
 
+/// §5.10.5.
 #[test]
-fn s5_10_5_long_messages_are_under_way_at_once_on_all_lanes_but_one_in_order() {
+fn long_messages_are_under_way_at_once_on_all_lanes_but_one_in_order() {
     // Messages over 256 KiB do not use the last lane, unless it is the only one.
     for (interleaved_max, len, at_once) in
         [(1, 300_000, 1), (2, 300_000, 1), (4, 300_000, 3), (4, 200_000, 4)]
@@ -390,8 +396,9 @@ fn s5_10_5_long_messages_are_under_way_at_once_on_all_lanes_but_one_in_order() {
     }
 }
 
+/// §5.10.5.
 #[test]
-fn s5_10_5_turns_fill_a_write_while_only_very_long_messages_wait() {
+fn turns_fill_a_write_while_only_very_long_messages_wait() {
     let longest_at_first = |lens: [usize; 2]| {
         let mut pair = Pair::connected();
         let mut out = Transmit::new();
@@ -408,8 +415,9 @@ fn s5_10_5_turns_fill_a_write_while_only_very_long_messages_wait() {
     assert_eq!(longest_at_first([256 << 10, 1 << 20]), Some(fragment_len));
 }
 
+/// §5.10.5.
 #[test]
-fn s5_10_5_a_longer_write_does_not_make_turns_longer() {
+fn a_longer_write_does_not_make_turns_longer() {
     let config = Config { transmit_len_max: 16 << 20, ..Config::default() };
     let mut pair = Pair::with(config.clone(), config);
     let mut out = Transmit::new();
@@ -425,8 +433,9 @@ fn s5_10_5_a_longer_write_does_not_make_turns_longer() {
     assert_eq!(first, Some(256 << 10));
 }
 
+/// §5.10.6.
 #[test]
-fn s5_10_6_small_and_large_share() {
+fn small_and_large_share() {
     let mut pair = Pair::connected();
     pair.a.request(pair.now, request(&[1; 900_000])).expect("taken");
     // Small messages are queued faster than they are written.
@@ -450,8 +459,9 @@ fn s5_10_6_small_and_large_share() {
     );
 }
 
+/// §5.10.7.
 #[test]
-fn s5_10_7_messages_of_a_call_keep_their_order() {
+fn messages_of_a_call_keep_their_order() {
     let mut pair = Pair::connected();
     let (_, theirs, id) = pair.open(Shape::SERVER_STREAMING);
     for len in [100_000, 1, 70_000, 0, 20_000] {
@@ -472,8 +482,9 @@ fn s5_10_7_messages_of_a_call_keep_their_order() {
     assert_eq!(lens, [100_000, 1, 70_000, 0, 20_000, 777, 3]);
 }
 
+/// §5.10.8.
 #[test]
-fn s5_10_8_a_cancel_drops_what_waits_on_both_sides() {
+fn a_cancel_drops_what_waits_on_both_sides() {
     let mut pair = Pair::connected_with(
         Config { transmit_len_max: 20_000, ..Config::default() },
         Config { transmit_len_max: 20_000, ..Config::default() },
@@ -537,8 +548,9 @@ fn write_lens(rate: u32) -> Vec<usize> {
     lens
 }
 
+/// §5.10.5.
 #[test]
-fn s5_10_5_writes_are_short_on_a_thin_link_and_grow_on_a_fast_one() {
+fn writes_are_short_on_a_thin_link_and_grow_on_a_fast_one() {
     for (rate, expected) in [(200_000, 64 << 10), (2_000_000, 64 << 10), (125_000_000, 256 << 10)] {
         let longest = write_lens(rate).into_iter().max().expect("a write");
         assert!(longest.abs_diff(expected) < 2_048, "{longest} bytes at {rate} a second");

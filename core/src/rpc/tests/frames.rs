@@ -5,8 +5,9 @@ use core::assert_matches;
 use super::*;
 use crate::rpc::wire::frame::{FLAG_ESSENTIAL, FLAG_NEVER_RAN, NO_TIMEOUT, headers_len};
 
+/// §5.2.1.
 #[test]
-fn s5_2_1_headers_are_as_specified_and_round_trip() {
+fn headers_are_as_specified_and_round_trip() {
     let header = FrameHeader {
         body_len: 0x0403_0201,
         call: 0x0807_0605,
@@ -136,8 +137,9 @@ fn every_frame_begins_at_a_multiple_of_16() {
     assert_eq!(kinds, expected, "every kind, Intern before its first use");
 }
 
+/// §5.2.3.
 #[test]
-fn s5_2_3_unknown_kinds_are_skipped_and_essential_ones_end_the_connection() {
+fn unknown_kinds_are_skipped_and_essential_ones_end_the_connection() {
     let mut old = beside_a_hand_written_peer(Config::default());
     for (call, len) in [(0, 0), (5, 5), (4, 10_000), (5, 100_000)] {
         let unknown = frame(FrameHeader::new(Kind::Unknown(30), 3), &[1; 21], &vec![0xcc; len]);
@@ -156,8 +158,9 @@ fn s5_2_3_unknown_kinds_are_skipped_and_essential_ones_end_the_connection() {
     assert_matches!(closed(&mut old), Some(CloseReason::Protocol(_)));
 }
 
+/// §5.2.3.
 #[test]
-fn s5_2_3_unknown_flags_and_unexpected_parts_are_ignored() {
+fn unknown_flags_and_unexpected_parts_are_ignored() {
     let mut old = beside_a_hand_written_peer(Config::default());
     let flagged = FrameHeader { flags: 0x8c, ..FrameHeader::new(Kind::Request, 1) };
     deliver(&mut old, start(), &frame(flagged, &extension(0, NO_TIMEOUT), b"x"), usize::MAX);
@@ -178,8 +181,9 @@ fn s5_2_3_unknown_flags_and_unexpected_parts_are_ignored() {
     assert_matches!(&answers[..], [(pong, ..)] if pong.kind == Kind::Pong && pong.call == 6);
 }
 
+/// §5.2.5.
 #[test]
-fn s5_2_5_methods_are_named_once_and_in_order() {
+fn methods_are_named_once_and_in_order() {
     let mut pair = Pair::connected();
     for _ in 0..3 {
         pair.a.try_one_way(pair.now, request(b"x")).expect("taken");
@@ -207,8 +211,9 @@ fn s5_2_5_methods_are_named_once_and_in_order() {
     assert_eq!(got, expected.repeat(3));
 }
 
+/// §5.2.5.
 #[test]
-fn s5_2_5_bad_definitions_end_the_connection() {
+fn bad_definitions_end_the_connection() {
     let undefined = FrameHeader { method: 1, ..FrameHeader::new(Kind::Request, 1) };
     let nameless =
         frame(FrameHeader { method: 1, ..FrameHeader::new(Kind::Intern, 0) }, &[], &[0; 9]);
@@ -234,8 +239,9 @@ fn s5_2_5_bad_definitions_end_the_connection() {
     assert!(connection.is_closed(), "the table is full");
 }
 
+/// §5.3.1.
 #[test]
-fn s5_3_1_fields_may_be_missing_from_the_end_and_unknown_ones_are_skipped() {
+fn fields_may_be_missing_from_the_end_and_unknown_ones_are_skipped() {
     let headers = Headers::new().with("k", b"v").expect("small").with("l", b"w").expect("small");
     let mut all = extension(5, 6);
     all.extend_from_slice(&u16::try_from(headers.encoded_len()).expect("small").to_le_bytes());
@@ -266,8 +272,9 @@ fn s5_3_1_fields_may_be_missing_from_the_end_and_unknown_ones_are_skipped() {
     assert_eq!(Extension::decode(&extension(5, NO_TIMEOUT)).and_then(|e| e.timeout), None);
 }
 
+/// §5.3.2.
 #[test]
-fn s5_3_2_stamps_carry_causality_and_a_refused_one_is_counted() {
+fn stamps_carry_causality_and_a_refused_one_is_counted() {
     let mut pair = Pair::new();
     let ahead = 100 * MS;
     pair.a = End::new(
@@ -304,8 +311,9 @@ fn s5_3_2_stamps_carry_causality_and_a_refused_one_is_counted() {
     assert!(stamp_of(&answer.1) > Timestamp::from_raw(0), "an answer has a stamp");
 }
 
+/// §5.3.3.
 #[test]
-fn s5_3_3_bad_header_blocks_end_the_connection() {
+fn bad_header_blocks_end_the_connection() {
     let bad: [&[u8]; 5] =
         [&[1, 0, 0], &[0, 0, 0], &[1, 0, 0, 0xff], &[1, 5, 0, b'k', 1, 2], &[1, 0, 0, b'k', 9]];
     for block in bad {
@@ -322,8 +330,9 @@ fn s5_3_3_bad_header_blocks_end_the_connection() {
     }
 }
 
+/// §5.3.3.
 #[test]
-fn s5_3_3_headers_travel_both_ways_in_order() {
+fn headers_travel_both_ways_in_order() {
     let headers =
         Headers::new().with("a", b"1").expect("small").with("b", &[0xff; 300]).expect("small");
     assert_eq!(headers.get("b"), Some(&[0xff; 300][..]));
@@ -342,8 +351,9 @@ fn s5_3_3_headers_travel_both_ways_in_order() {
     assert_eq!(Headers::new().push("k", &[0; 40_000]), Err(HeadersError::TooLarge));
 }
 
+/// §5.3.4.
 #[test]
-fn s5_3_4_a_deadline_only_shrinks() {
+fn a_deadline_only_shrinks() {
     let mut pair = Pair::connected();
     let timeout = Duration::from_nanos(1_500_999);
     pair.a.request(pair.now, within(timeout, b"x")).expect("taken");
@@ -381,8 +391,9 @@ fn every_truncation_and_every_bit_flip_is_survived() {
     }
 }
 
+/// §5.3.5.
 #[test]
-fn s5_3_5_a_table_names_sixteen_attachments_at_most() {
+fn a_table_names_sixteen_attachments_at_most() {
     for (count, is_read) in [(16, true), (17, false)] {
         let table = [vec![count], vec![0; 4 * (usize::from(count) + 1)]].concat();
         assert_eq!(Extension::decode_data(&table).is_some(), is_read);

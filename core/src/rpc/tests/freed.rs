@@ -15,8 +15,9 @@ fn for_one_stream() -> Pair {
     Pair::connected_with(config, Config::default())
 }
 
+/// §5.12.5.
 #[test]
-fn s5_12_5_a_stream_begins_when_the_last_chunk_of_one_that_has_ended_is_taken() {
+fn a_stream_begins_when_the_last_chunk_of_one_that_has_ended_is_taken() {
     let mut pair = for_one_stream();
     pair.a.request(pair.now, stream(Shape::SERVER_STREAMING)).expect("taken");
     pair.pump();
@@ -36,8 +37,9 @@ fn s5_12_5_a_stream_begins_when_the_last_chunk_of_one_that_has_ended_is_taken() 
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
+/// §5.12.5.
 #[test]
-fn s5_12_5_a_stream_does_not_wait_for_those_of_the_peer() {
+fn a_stream_does_not_wait_for_those_of_the_peer() {
     let mut pair = for_one_stream();
     pair.b.request(pair.now, stream(Shape::CLIENT_STREAMING)).expect("taken");
     pair.pump();
@@ -47,8 +49,9 @@ fn s5_12_5_a_stream_does_not_wait_for_those_of_the_peer() {
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_a_large_call_begins_when_the_peer_gives_up_the_answers_before_it() {
+fn a_large_call_begins_when_the_peer_gives_up_the_answers_before_it() {
     let config = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(config, Config::default());
     // The first large call of a depth waits for no lane.
@@ -69,9 +72,10 @@ fn s5_12_2_a_large_call_begins_when_the_peer_gives_up_the_answers_before_it() {
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1);
 }
 
-/// A stream without credit is checked again when credit arrives, and not after every write.
+/// §5.11.5. A stream without credit is checked again when credit arrives, and not after every
+/// write.
 #[test]
-fn s5_11_5_streams_without_credit_do_not_wait_for_the_socket() {
+fn streams_without_credit_do_not_wait_for_the_socket() {
     let mut pair = Pair::connected();
     let open = |pair: &mut Pair| {
         let call = pair.a.request(pair.now, stream(Shape::CLIENT_STREAMING)).expect("taken");
@@ -121,10 +125,10 @@ fn fill(pair: &mut Pair) -> (StreamRef, Vec<Event>) {
     (stream, got)
 }
 
-/// If credit arrives while the send queue is full, the sender is notified only once that queue
-/// drains.
+/// §5.11.5. If credit arrives while the send queue is full, the sender is notified only once that
+/// queue drains.
 #[test]
-fn s5_11_5_a_stream_that_gets_credit_waits_for_the_socket() {
+fn a_stream_that_gets_credit_waits_for_the_socket() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(small, Config::default());
     let (stream, got) = fill(&mut pair);
@@ -140,9 +144,10 @@ fn s5_11_5_a_stream_that_gets_credit_waits_for_the_socket() {
     assert_matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream);
 }
 
-/// A blocked sender is notified when its stream is finished. It would otherwise wait for ever.
+/// §5.11.5. A blocked sender is notified when its stream is finished. It would otherwise wait for
+/// ever.
 #[test]
-fn s5_11_5_who_waits_to_send_hears_that_the_stream_is_finished() {
+fn who_waits_to_send_hears_that_the_stream_is_finished() {
     let mut pair = Pair::connected();
     let (stream, _) = fill(&mut pair);
     assert!(events(&mut pair.a).is_empty());

@@ -133,9 +133,9 @@ fn documented(title: &str) -> Vec<Vec<&'static str>> {
     rows.map(|row| row.trim_matches('|').split('|').map(str::trim).collect()).collect()
 }
 
-/// §5.11.2, too: an end is no chunk, and a chunk may be empty.
+/// §5.11.4, §5.11.2, too: an end is no chunk, and a chunk may be empty.
 #[test]
-fn s5_11_4_each_cell_of_the_half_that_receives() {
+fn each_cell_of_the_half_that_receives() {
     const INPUTS: [&str; 5] = ["chunk", "chunk with more", "end", "last fragment", "abort"];
     let table = documented("4. The half that receives:");
     assert_eq!(table[0][1..], INPUTS);
@@ -185,8 +185,9 @@ fn s5_11_4_each_cell_of_the_half_that_receives() {
     }
 }
 
+/// §5.11.4.
 #[test]
-fn s5_11_4_after_an_arrival_the_half_is_open_again_and_after_an_abort_the_call_may_end() {
+fn after_an_arrival_the_half_is_open_again_and_after_an_abort_the_call_may_end() {
     for is_ours in [true, false] {
         let mut half = receiving("arriving", is_ours);
         half.hear(&fragment(0, 0, &[1; 100]));
@@ -197,8 +198,9 @@ fn s5_11_4_after_an_arrival_the_half_is_open_again_and_after_an_abort_the_call_m
     }
 }
 
+/// §5.11.4.
 #[test]
-fn s5_11_4_a_chunk_of_a_unary_call_ends_the_connection() {
+fn a_chunk_of_a_unary_call_ends_the_connection() {
     for is_ours in [true, false] {
         for flags in [0, FLAG_END] {
             let mut half = Half::open(is_ours, Shape::UNARY);
@@ -220,25 +222,34 @@ fn fill(half: &mut Half) -> u32 {
     sent
 }
 
-/// Lists the non-empty cells of each row of the protocol's table, and the test that covers them.
+/// §5.11.3. Lists the non-empty cells of each row of the protocol's table, and the test that covers
+/// them.
 #[test]
-fn s5_11_3_each_cell_of_the_half_that_sends_has_its_test() {
+fn each_cell_of_the_half_that_sends_has_its_test() {
     let table = documented("3. The half that sends:");
     let tests = include_str!("halves.rs");
     let expected = [
-        ("none", &["`send`", "`finish`", "credit comes"][..], "s5_11_3_none"),
+        ("none", &["`send`", "`finish`", "credit comes"][..], "a_sending_half_that_is_none"),
         (
             "held",
             &["`send`", "`finish`", "credit comes", "the request begins", "the call ends"],
-            "s5_11_3_held",
+            "a_sending_half_that_is_held",
         ),
-        ("open", &["`send`", "`finish`", "credit comes", "the call ends"], "s5_11_3_open"),
+        (
+            "open",
+            &["`send`", "`finish`", "credit comes", "the call ends"],
+            "a_sending_half_that_is_open",
+        ),
         (
             "finished",
             &["`send`", "`finish`", "credit comes", "the call ends"],
-            "s5_11_3_finished_and_ended",
+            "a_sending_half_that_is_finished_or_ended",
         ),
-        ("ended", &["`send`", "`finish`", "credit comes"], "s5_11_3_finished_and_ended"),
+        (
+            "ended",
+            &["`send`", "`finish`", "credit comes"],
+            "a_sending_half_that_is_finished_or_ended",
+        ),
     ];
     assert_eq!(table.len() - 1, expected.len());
     for (row, (state, inputs, test)) in table[1..].iter().zip(expected) {
@@ -253,8 +264,9 @@ fn mute(is_ours: bool) -> Shape {
     if is_ours { Shape::SERVER_STREAMING } else { Shape::CLIENT_STREAMING }
 }
 
+/// §5.11.3.
 #[test]
-fn s5_11_3_none() {
+fn a_sending_half_that_is_none() {
     for is_ours in [true, false] {
         let mut half = Half::open(is_ours, mute(is_ours));
         assert_eq!(half.end.send(start(), half.of, b"x".into(), &[]), Err(StreamError::Finished));
@@ -294,8 +306,9 @@ fn leaves(end: &mut End) -> (Vec<Event>, Vec<(Kind, bool)>) {
     )
 }
 
+/// §5.11.3.
 #[test]
-fn s5_11_3_held() {
+fn a_sending_half_that_is_held() {
     // Without an earlier `send`, the half opens without a `Sendable` event.
     let (mut end, of, _) = held();
     let (heard, sent) = leaves(&mut end);
@@ -333,8 +346,9 @@ fn s5_11_3_held() {
     assert_eq!(sent, [(Kind::Request, false), (Kind::Data, true)]);
 }
 
+/// §5.11.3.
 #[test]
-fn s5_11_3_held_credit_comes_and_the_call_ends() {
+fn a_held_half_gets_credit_and_its_call_ends() {
     // Credit before the peer's hello closes the connection.
     for is_finished in [false, true] {
         let (mut end, of, _) = held();
@@ -370,8 +384,9 @@ fn s5_11_3_held_credit_comes_and_the_call_ends() {
     assert!(sent.is_empty(), "{sent:?}");
 }
 
+/// §5.11.3.
 #[test]
-fn s5_11_3_open() {
+fn a_sending_half_that_is_open() {
     for is_ours in [true, false] {
         let mut half = Half::open(is_ours, Shape::BIDIRECTIONAL);
         let sent = fill(&mut half);
@@ -409,8 +424,9 @@ fn s5_11_3_open() {
     }
 }
 
+/// §5.11.3.
 #[test]
-fn s5_11_3_finished_and_ended() {
+fn a_sending_half_that_is_finished_or_ended() {
     for is_ours in [true, false] {
         let mut half = Half::open(is_ours, Shape::BIDIRECTIONAL);
         half.end.finish(start(), half.of).expect("open");
@@ -434,8 +450,9 @@ fn s5_11_3_finished_and_ended() {
     }
 }
 
+/// §5.11.1.
 #[test]
-fn s5_11_1_every_ending_ends_both_halves_once() {
+fn every_ending_ends_both_halves_once() {
     for is_ours in [true, false] {
         for ending in ["peer", "self", "closed"] {
             let mut half = Half::open(is_ours, Shape::BIDIRECTIONAL);
@@ -455,8 +472,9 @@ fn s5_11_1_every_ending_ends_both_halves_once() {
     }
 }
 
+/// §5.11.1.
 #[test]
-fn s5_11_1_a_deadline_ends_a_stream_at_both_ends_and_drops_what_is_queued() {
+fn a_deadline_ends_a_stream_at_both_ends_and_drops_what_is_queued() {
     let mut pair = Pair::connected();
     let shape = Shape::BIDIRECTIONAL;
     let call = pair.a.request(pair.now, Request { shape, ..within(10 * MS, b"x") }).expect("taken");

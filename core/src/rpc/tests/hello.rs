@@ -5,8 +5,9 @@ use core::assert_matches;
 use super::*;
 use crate::rpc::wire::hello::{MAGIC, archive_format};
 
+/// §5.1.1.
 #[test]
-fn s5_1_1_both_greet_at_once_and_hold_the_rest_until_the_peer_has() {
+fn both_greet_at_once_and_hold_the_rest_until_the_peer_has() {
     let mut pair = Pair::new();
     let call = pair.a.request(pair.now, request(b"early")).expect("taken before the hello");
     pair.a.gossip(pair.now, b"news").expect("taken before the hello");
@@ -26,8 +27,9 @@ fn s5_1_1_both_greet_at_once_and_hold_the_rest_until_the_peer_has() {
     assert_eq!(response(&mut pair.a), (call, Ok("late".into())));
 }
 
+/// §5.1.1.
 #[test]
-fn s5_1_1_a_waiting_call_counts_its_deadline_and_can_be_cancelled() {
+fn a_waiting_call_counts_its_deadline_and_can_be_cancelled() {
     let mut pair = Pair::new();
     let short = pair.a.request(pair.now, within(5 * MS, b"short")).expect("taken");
     let long = pair.a.request(pair.now, within(50 * MS, b"long")).expect("taken");
@@ -51,8 +53,9 @@ fn s5_1_1_a_waiting_call_counts_its_deadline_and_can_be_cancelled() {
     assert_eq!(pair.a.queued_len(), 0);
 }
 
+/// §5.1.2.
 #[test]
-fn s5_1_2_the_hello_says_who_where_and_within_which_limits() {
+fn the_hello_says_who_where_and_within_which_limits() {
     let config = Config {
         in_flight_max: 3,
         message_len_max: 2_000,
@@ -76,8 +79,9 @@ fn s5_1_2_the_hello_says_who_where_and_within_which_limits() {
     assert_eq!(bytes[96..100], *b"test");
 }
 
+/// §5.1.2.
 #[test]
-fn s5_1_2_addresses_of_both_families_travel_and_what_follows_is_skipped() {
+fn addresses_of_both_families_travel_and_what_follows_is_skipped() {
     for addr in ["[2001:db8::1]:9", "10.1.2.3:65535"] {
         let mut from = hello(2);
         from.addr = addr.parse().expect("an address");
@@ -95,8 +99,9 @@ fn s5_1_2_addresses_of_both_families_travel_and_what_follows_is_skipped() {
     }
 }
 
+/// §5.1.3.
 #[test]
-fn s5_1_3_a_stream_that_is_not_ours_ends_at_its_first_wrong_byte() {
+fn a_stream_that_is_not_ours_ends_at_its_first_wrong_byte() {
     for at in 0..MAGIC.len() {
         let mut bytes = MAGIC[..=at].to_vec();
         bytes[at] ^= 1;
@@ -118,8 +123,9 @@ fn refusal(
     closed(&mut connection)
 }
 
+/// §5.1.4.
 #[test]
-fn s5_1_4_each_mismatch_is_named() {
+fn each_mismatch_is_named() {
     let config = Config::default();
     let foreign = Hello { cluster: "other".into(), ..hello(2) };
     let reason = CloseReason::ForeignCluster { ours: "test".into(), theirs: "other".into() };
@@ -145,8 +151,9 @@ fn s5_1_4_each_mismatch_is_named() {
     );
 }
 
+/// §5.1.4.
 #[test]
-fn s5_1_4_a_hello_needs_flags_2_4_and_8_and_no_other() {
+fn a_hello_needs_flags_2_4_and_8_and_no_other() {
     for flags in 0..32 {
         for (own_id, peer_id) in [(1, 2), (2, 1)] {
             let mut bytes = hello(peer_id).encode(&Config::default(), 7);
@@ -161,8 +168,9 @@ fn s5_1_4_a_hello_needs_flags_2_4_and_8_and_no_other() {
     }
 }
 
+/// §5.15.1.
 #[test]
-fn s5_15_1_a_hello_says_whether_it_is_a_guests() {
+fn a_hello_says_whether_it_is_a_guests() {
     for is_guest in [false, true] {
         let bytes = Hello { is_guest, ..hello(2) }.encode(&Config::default(), 0);
         assert_eq!(bytes[16 + 68..16 + 76], [2 | 4 | 8 | u8::from(is_guest), 0, 0, 0, 0, 0, 0, 0]);
@@ -172,8 +180,9 @@ fn s5_15_1_a_hello_says_whether_it_is_a_guests() {
     }
 }
 
+/// §5.1.4.
 #[test]
-fn s5_1_4_the_highest_common_version_is_used() {
+fn the_highest_common_version_is_used() {
     let range = |version_min, version_max| Config { version_min, version_max, ..Config::default() };
     for (a, b, agreed) in [((1, 3), (2, 5), 3), ((1, 1), (1, 9), 1), ((4, 6), (4, 4), 4)] {
         let mut pair = Pair::with(range(a.0, a.1), range(b.0, b.1));
@@ -194,8 +203,9 @@ fn a_version_that_the_build_does_not_speak_is_refused() {
     assert_eq!(earlier.validate().map_err(|error| error.field), Err("version_min"));
 }
 
+/// §5.1.5.
 #[test]
-fn s5_1_5_both_sides_name_the_mismatch() {
+fn both_sides_name_the_mismatch() {
     let mut pair = Pair::new();
     pair.b = End::new(
         Side::Acceptor,
@@ -211,8 +221,9 @@ fn s5_1_5_both_sides_name_the_mismatch() {
     }
 }
 
+/// §5.1.6.
 #[test]
-fn s5_1_6_silence_ends_the_greeting() {
+fn silence_ends_the_greeting() {
     let mut connection = connection(1, Config::default());
     let call = connection.request(start(), request(b"x")).expect("taken");
     let at = connection.poll_timeout().expect("a timer");
@@ -232,9 +243,9 @@ fn s5_1_6_silence_ends_the_greeting() {
     assert!(*ended == call && status.code == Code::Unavailable && status.never_sent());
 }
 
-/// A peer's `message_len_max` is clamped to `MESSAGE_LEN_CEILING`.
+/// §5.1.2. A peer's `message_len_max` is clamped to `MESSAGE_LEN_CEILING`.
 #[test]
-fn s5_1_2_a_limit_beyond_all_that_can_be_read_is_none() {
+fn a_limit_beyond_all_that_can_be_read_is_none() {
     let mut connection = connection(1, Config::default());
     let mut greeting = hello(2).encode(&Config::default(), 0);
     greeting[16 + 52..16 + 56].fill(0xff);

@@ -68,10 +68,10 @@ fn a_stranger_costs_little_and_noise_ends_at_once() {
     assert_eq!(closed(&mut connection), Some(CloseReason::NotChinwag));
 }
 
-/// If the peer reuses a call id, a partly received chunk of the old call must not reach the new
-/// call.
+/// §5.11.4. If the peer reuses a call id, a partly received chunk of the old call must not reach
+/// the new call.
 #[test]
-fn s5_11_4_a_long_chunk_of_a_call_that_is_over_is_no_chunk_of_a_call_of_the_same_id() {
+fn a_long_chunk_of_a_call_that_is_over_is_no_chunk_of_a_call_of_the_same_id() {
     for begins_again in [false, true] {
         let mut half = Half::open(false, Shape::BIDIRECTIONAL);
         let flags = Shape::BIDIRECTIONAL.flags();

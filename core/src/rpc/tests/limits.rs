@@ -10,8 +10,9 @@ fn tight() -> Config {
     Config { message_len_max: 10_000, headers_len_max: 256, ..Config::default() }
 }
 
+/// §5.7.1.
 #[test]
-fn s5_7_1_a_sender_refuses_what_the_receiver_would_not_take() {
+fn a_sender_refuses_what_the_receiver_would_not_take() {
     let mut pair = Pair::connected_with(Config::default(), tight());
     let before = pair.a.stats();
     let wide = Headers::new().with("k", &[0; 300]).expect("small");
@@ -50,8 +51,9 @@ fn s5_7_1_a_sender_refuses_what_the_receiver_would_not_take() {
     }
 }
 
+/// §5.7.1.
 #[test]
-fn s5_7_1_what_waited_for_the_hello_meets_the_peers_limits_then() {
+fn what_waited_for_the_hello_meets_the_peers_limits_then() {
     let mut pair =
         Pair::with(Config::default(), Config { in_flight_max: 1, methods_max: 1, ..tight() });
     let fits = pair.a.request(pair.now, request(b"fits")).expect("taken");
@@ -78,8 +80,9 @@ fn s5_7_1_what_waited_for_the_hello_meets_the_peers_limits_then() {
     assert_eq!(pair.a.try_one_way(pair.now, other), Err(RequestError::TooManyMethods));
 }
 
+/// §5.7.1.
 #[test]
-fn s5_7_1_own_and_peers_number_of_calls_both_bind() {
+fn own_and_peers_number_of_calls_both_bind() {
     let few = |in_flight_max| Config { in_flight_max, ..Config::default() };
     for (a, b) in [(2, 100), (100, 2)] {
         let mut pair = Pair::connected_with(few(a), few(b));
@@ -93,8 +96,9 @@ fn s5_7_1_own_and_peers_number_of_calls_both_bind() {
     }
 }
 
+/// §5.7.2.
 #[test]
-fn s5_7_2_too_large_is_skipped_and_answered() {
+fn too_large_is_skipped_and_answered() {
     for chunk in [usize::MAX, 1_000] {
         let mut connection = beside_a_hand_written_peer(tight());
         let mut wide = extension(0, NO_TIMEOUT);
@@ -129,9 +133,9 @@ fn s5_7_2_too_large_is_skipped_and_answered() {
     }
 }
 
-/// The limit also applies to requests that are small enough for the fast path.
+/// §5.7.2. The limit also applies to requests that are small enough for the fast path.
 #[test]
-fn s5_7_2_a_small_request_over_a_smaller_limit_is_answered() {
+fn a_small_request_over_a_smaller_limit_is_answered() {
     let tight = Config { message_len_max: 1_024, ..Config::default() };
     let mut connection = beside_a_hand_written_peer(tight);
     for (len, arrives) in [(1_025, 0), (1_024, 1)] {
@@ -144,8 +148,9 @@ fn s5_7_2_a_small_request_over_a_smaller_limit_is_answered() {
     assert_eq!(codes, [Code::TooLarge.get()]);
 }
 
+/// §5.7.2.
 #[test]
-fn s5_7_2_a_body_beyond_all_sense_ends_the_connection() {
+fn a_body_beyond_all_sense_ends_the_connection() {
     for kind in 0..=255 {
         let mut connection = beside_a_hand_written_peer(Config::default());
         for body_len in [u32::try_from(SKIP_LEN_MAX + 1).expect("below 4 GiB"), u32::MAX] {
@@ -157,8 +162,9 @@ fn s5_7_2_a_body_beyond_all_sense_ends_the_connection() {
     }
 }
 
+/// §5.7.3.
 #[test]
-fn s5_7_3_an_announcement_costs_nothing_and_a_body_at_most_four_times_its_bytes() {
+fn an_announcement_costs_nothing_and_a_body_at_most_four_times_its_bytes() {
     let mut connection = beside_a_hand_written_peer(Config::default());
     let body = vec![3; 4 * 1024 * 1024];
     let bytes = raw_request(1, NO_TIMEOUT, &body);
@@ -176,8 +182,9 @@ fn s5_7_3_an_announcement_costs_nothing_and_a_body_at_most_four_times_its_bytes(
     assert_eq!(inbound_ids(&events(&mut connection)).len(), 1);
 }
 
+/// §5.7.4.
 #[test]
-fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
+fn a_full_queue_refuses_and_changes_nothing() {
     for is_connected in [true, false] {
         let small =
             Config { outbound_len_max: 64 * 1024, waiting_len_max: 64 * 1024, ..Config::default() };
@@ -203,9 +210,10 @@ fn s5_7_4_a_full_queue_refuses_and_changes_nothing() {
     }
 }
 
-/// Unwritten small answers fill the frame buffer. Each unwritten large answer occupies a slot.
+/// §5.7.4. Unwritten small answers fill the frame buffer. Each unwritten large answer occupies a
+/// slot.
 #[test]
-fn s5_7_4_responses_are_always_taken_and_then_new_requests_refused() {
+fn responses_are_always_taken_and_then_new_requests_refused() {
     for (len, taken) in [(8_000, 33), (100_000, 5)] {
         let config = Config { outbound_len_max: 64 * 1024, in_flight_max: 4, ..Config::default() };
         let mut connection = beside_a_hand_written_peer(config);
@@ -223,10 +231,10 @@ fn s5_7_4_responses_are_always_taken_and_then_new_requests_refused() {
     }
 }
 
-/// A grant that is due when the connection ends is not sent: it would stand behind half a frame,
-/// and the peer would take it for the other half.
+/// §5.12.8. A grant that is due when the connection ends is not sent: it would stand behind half a
+/// frame, and the peer would take it for the other half.
 #[test]
-fn s5_12_8_a_grant_that_is_due_dies_with_the_connection() {
+fn a_grant_that_is_due_dies_with_the_connection() {
     let slow = Config { transmit_len_max: 4 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), slow);
     let (ours, _, id) = pair.open(Shape::CLIENT_STREAMING);
@@ -249,9 +257,10 @@ fn s5_12_8_a_grant_that_is_due_dies_with_the_connection() {
     assert_eq!(pair.b.respond(over, id, Ok(Body::EMPTY)), Err(RespondError::Ended));
 }
 
+/// §5.7.5.
 #[test]
 #[ignore = "slow"]
-fn s5_7_5_a_flood_whose_answers_are_not_read_ends_the_connection() {
+fn a_flood_whose_answers_are_not_read_ends_the_connection() {
     let mut connection =
         beside_a_hand_written_peer(Config { in_flight_max: 1, ..Config::default() });
     let refused = raw_request(7, NO_TIMEOUT, b"x");
@@ -280,8 +289,9 @@ fn s5_7_5_a_flood_whose_answers_are_not_read_ends_the_connection() {
     assert!(!connection.is_closed());
 }
 
+/// §5.7.5.
 #[test]
-fn s5_7_5_at_most_one_pong_waits() {
+fn at_most_one_pong_waits() {
     let mut connection = beside_a_hand_written_peer(Config::default());
     for call in 0..1_000 {
         deliver(&mut connection, start(), &bare(Kind::Ping, call), usize::MAX);
@@ -292,8 +302,9 @@ fn s5_7_5_at_most_one_pong_waits() {
     assert_eq!(parse(&drain(&mut connection, start()))[0].0.call, 5);
 }
 
+/// §5.7.6.
 #[test]
-fn s5_7_6_a_driver_that_does_not_take_events_sheds_what_may_be_shed() {
+fn a_driver_that_does_not_take_events_sheds_what_may_be_shed() {
     let mut connection = beside_a_hand_written_peer(Config { events_max: 16, ..Config::default() });
     connection.request(start(), request(b"x")).expect("taken");
     drain(&mut connection, start());
@@ -371,9 +382,9 @@ fn configurations_out_of_range_are_named_and_moved_into_it() {
     pair.call(b"works");
 }
 
-/// The cancel itself must notify blocked streams, because no further write may follow.
+/// §5.11.5. The cancel itself must notify blocked streams, because no further write may follow.
 #[test]
-fn s5_11_5_a_stream_is_notified_of_room_that_a_call_leaves_which_is_over_before_it_began() {
+fn a_stream_is_notified_of_room_that_a_call_leaves_which_is_over_before_it_began() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(small, Config::default());
     let (stream, ..) = pair.open(Shape::CLIENT_STREAMING);

@@ -45,8 +45,9 @@ fn serve(pair: &mut Pair) -> Vec<Bytes> {
     }
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_waiting_calls_go_first_on_the_next_connection() {
+fn waiting_calls_go_first_on_the_next_connection() {
     let endings: [fn(&mut Connection, Now); 4] = [
         Connection::give_way,
         Connection::go_away,
@@ -71,8 +72,9 @@ fn s5_9_8_waiting_calls_go_first_on_the_next_connection() {
     }
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_a_moved_call_keeps_its_deadline() {
+fn a_moved_call_keeps_its_deadline() {
     let mut old = established(one_slot());
     let mut next = dialing(one_slot());
     old.call(b"running");
@@ -82,8 +84,9 @@ fn s5_9_8_a_moved_call_keeps_its_deadline() {
     assert_eq!(next.a.poll_timeout(), Some(old.now.mono + 2 * SECOND));
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_only_calls_from_a_connection_that_worked_outlast_failed_dials() {
+fn only_calls_from_a_connection_that_worked_outlast_failed_dials() {
     let drain = Config::default().drain_timeout;
     for (is_leaving, is_balanced, timeout, after, outlasts) in [
         (false, false, None, SECOND, true),
@@ -117,8 +120,9 @@ fn s5_9_8_only_calls_from_a_connection_that_worked_outlast_failed_dials() {
     }
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_the_calls_of_a_failed_dial_take_a_connection_that_is_there() {
+fn the_calls_of_a_failed_dial_take_a_connection_that_is_there() {
     let mut dial = dialing(one_slot());
     let mut other = established(one_slot());
     dial.a.request(dial.now, request(b"crossed")).expect("taken");
@@ -127,8 +131,9 @@ fn s5_9_8_the_calls_of_a_failed_dial_take_a_connection_that_is_there() {
     assert_eq!(serve(&mut other), ["crossed"]);
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_a_stream_that_is_turned_away_is_repeated_three_times_with_its_end() {
+fn a_stream_that_is_turned_away_is_repeated_three_times_with_its_end() {
     let mut pair = established(Config::default());
     let call = pair.a.request(pair.now, stream(b"subscribe")).expect("taken");
     pair.a.finish(pair.now, StreamRef::Call(call)).expect("open");
@@ -150,8 +155,9 @@ fn s5_9_8_a_stream_that_is_turned_away_is_repeated_three_times_with_its_end() {
     assert_eq!((status(&mut pair.a).code, pair.a.has_unsent()), (Code::Unavailable, false));
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_a_stream_is_not_repeated_if_it_has_sent_a_chunk_or_may_have_run() {
+fn a_stream_is_not_repeated_if_it_has_sent_a_chunk_or_may_have_run() {
     for (has_chunk, has_left) in [(false, false), (true, false), (false, true)] {
         let mut pair = established(Config::default());
         let call = pair.a.request(pair.now, stream(b"")).expect("taken");
@@ -168,8 +174,9 @@ fn s5_9_8_a_stream_is_not_repeated_if_it_has_sent_a_chunk_or_may_have_run() {
     }
 }
 
+/// §5.9.4.
 #[test]
-fn s5_9_4_a_drained_stream_stays_open_while_bytes_move_unless_a_side_leaves() {
+fn a_drained_stream_stays_open_while_bytes_move_unless_a_side_leaves() {
     // With this keepalive, the drain's time ends before the peer counts as silent.
     let config = Config { keepalive_timeout: 60 * SECOND, ..Config::default() };
     let drain = config.drain_timeout;
@@ -191,8 +198,9 @@ fn s5_9_4_a_drained_stream_stays_open_while_bytes_move_unless_a_side_leaves() {
     }
 }
 
+/// §5.8.1.
 #[test]
-fn s5_8_1_a_side_that_only_receives_is_not_silent() {
+fn a_side_that_only_receives_is_not_silent() {
     let mut pair = Pair::connected();
     let (_, id) = pair.call(b"");
     pair.b.respond(pair.now, id, Ok(Body::Owned(vec![0; 500_000].into()))).expect("open");

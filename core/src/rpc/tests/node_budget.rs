@@ -41,8 +41,9 @@ fn do_the_worst(end: &mut End) -> Vec<Event> {
     kept
 }
 
+/// §5.12.9.
 #[test]
-fn s5_12_9_the_worst_peers_together_hold_the_nodes_budget_and_no_more() {
+fn the_worst_peers_together_hold_the_nodes_budget_and_no_more() {
     let config = Config {
         in_flight_max: 16,
         events_max: 64,

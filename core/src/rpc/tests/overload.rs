@@ -21,18 +21,20 @@ fn thin_line(request_len: usize, answer_len: usize) -> Load {
     Load { arrivals, takes, bandwidth, request_len, answer_len, ..batch() }
 }
 
+/// §5.12.12.
 #[test]
 #[ignore = "slow"]
-fn s5_12_12_a_pause_fails_only_the_calls_of_a_batch_that_it_has_delayed() {
+fn a_pause_fails_only_the_calls_of_a_batch_that_it_has_delayed() {
     let pause = SECOND * 10..SECOND * 13;
     let run = Load { pause: pause.clone(), ..batch() }.run(0, 40);
     assert!(run.failed().count() > 0 && run.successes_a_second(20..40) >= 760);
     assert_eq!(run.failed().find(|call| call.made_at > pause.end), None);
 }
 
+/// §5.12.12.
 #[test]
 #[ignore = "slow"]
-fn s5_12_12_items_that_hang_fail_no_other_item_of_their_batch() {
+fn items_that_hang_fail_no_other_item_of_their_batch() {
     for at_a_time in [2_000, 2_600] {
         let arrivals = Arrivals::Closed(at_a_time);
         let run = Load { arrivals, hanging_per_mille: 40, ..batch() }.run(0, 30);
@@ -41,10 +43,10 @@ fn s5_12_12_items_that_hang_fail_no_other_item_of_their_batch() {
     }
 }
 
-/// In the first case, all handlers hang at first, so old calls queue up. In the second, handlers
-/// become three times slower, so a load that the peer could serve becomes an overload.
+/// §5.12.12. In the first case, all handlers hang at first, so old calls queue up. In the second,
+/// handlers become three times slower, so a load that the peer could serve becomes an overload.
 #[test]
-fn s5_12_12_successes_return_after_handlers_have_hung_or_become_slower() {
+fn successes_return_after_handlers_have_hung_or_become_slower() {
     let hanging =
         Load { arrivals: Arrivals::Open(62), hanging_per_mille: 1_000, ..Load::default() };
     let batch = Load { arrivals: Arrivals::Closed(150), ..Load::default() };
@@ -58,9 +60,10 @@ fn s5_12_12_successes_return_after_handlers_have_hung_or_become_slower() {
     }
 }
 
+/// §5.12.12.
 #[test]
 #[ignore = "slow"]
-fn s5_12_12_a_timeout_around_the_call_is_learned() {
+fn a_timeout_around_the_call_is_learned() {
     for outer in [2, 3, 5] {
         let timeout = Some(SECOND * 10);
         let outer_timeout = Some(SECOND * outer);
@@ -70,27 +73,30 @@ fn s5_12_12_a_timeout_around_the_call_is_learned() {
     }
 }
 
+/// §5.12.12.
 #[test]
 #[ignore = "slow"]
-fn s5_12_12_an_overloaded_line_carries_messages_that_arrive_in_time() {
+fn an_overloaded_line_carries_messages_that_arrive_in_time() {
     for (request_len, answer_len) in [(100_000, 0), (0, 100_000)] {
         let successes = thin_line(request_len, answer_len).run(0, 50).successes_a_second(30..50);
         assert!(successes >= 9, "{successes} a second with {request_len} and {answer_len} bytes");
     }
 }
 
+/// §5.12.12.
 #[test]
 #[ignore = "slow"]
-fn s5_12_12_a_service_that_hangs_has_no_call_of_another_refused() {
+fn a_service_that_hangs_has_no_call_of_another_refused() {
     let load = Load { arrivals: Arrivals::Open(400), hanging_per_mille: 750, takes: MS, ..batch() };
     let run = Load { hangs_in_other_service: true, ..load }.run(0, 30);
     assert!(run.failed().count() > 5_000);
     assert_eq!(run.failed().find(|call| !call.hangs), None);
 }
 
+/// §5.12.12.
 #[test]
 #[ignore = "slow"]
-fn s5_12_12_successes_stay_near_capacity_under_overload() {
+fn successes_stay_near_capacity_under_overload() {
     for takes in [200, 1_000, 3_000, 4_000].map(|it| MS * it) {
         for per_cent in [130, 1_000] {
             let load = Load { takes, ..Load::default() };
@@ -105,12 +111,12 @@ fn s5_12_12_successes_stay_near_capacity_under_overload() {
     }
 }
 
-/// The seed draws an open or a closed loop, the kind of timeout, a pause, items that hang, and
-/// slots or a thin line as the bottleneck. Long after the pause, an overload must leave 80 % of the
-/// capacity, and a load that fits must fail no healthy call.
+/// §5.12.12. The seed draws an open or a closed loop, the kind of timeout, a pause, items that
+/// hang, and slots or a thin line as the bottleneck. Long after the pause, an overload must leave
+/// 80 % of the capacity, and a load that fits must fail no healthy call.
 #[test]
 #[ignore = "slow"]
-fn s5_12_12_any_load_gets_the_capacity_and_a_load_that_fits_loses_nothing() {
+fn any_load_gets_the_capacity_and_a_load_that_fits_loses_nothing() {
     for seed in 0..60 {
         let mut rng = Rng::new(seed);
         let seconds = [3, 5, 8][rng.index(3)];
@@ -152,8 +158,9 @@ fn s5_12_12_any_load_gets_the_capacity_and_a_load_that_fits_loses_nothing() {
     }
 }
 
+/// §5.12.12.
 #[test]
-fn s5_12_12_a_burst_that_fits_is_untouched_also_after_an_overload() {
+fn a_burst_that_fits_is_untouched_also_after_an_overload() {
     let load = Load { takes: MS * 400, ..Load::default() };
     let mut run = Load { arrivals: Arrivals::Open(load.capacity(300)), ..load }.run(0, 10);
     run.finish();
@@ -164,10 +171,10 @@ fn s5_12_12_a_burst_that_fits_is_untouched_also_after_an_overload() {
     assert_eq!(run.failed().count(), 48, "misses of short calls say nothing of longer ones");
 }
 
-/// The first calls are cancelled after a second, which looks like a timeout. The later ones are
-/// not.
+/// §5.12.12. The first calls are cancelled after a second, which looks like a timeout. The later
+/// ones are not.
 #[test]
-fn s5_12_12_a_call_that_is_passed_over_and_not_cancelled_succeeds() {
+fn a_call_that_is_passed_over_and_not_cancelled_succeeds() {
     let load = Load { takes: MS * 400, timeout: None, ..Load::default() };
     let arrivals = Arrivals::Open(load.capacity(200));
     let mut run = Load { arrivals, outer_timeout: Some(SECOND), ..load }.run(0, 6);
@@ -179,10 +186,10 @@ fn s5_12_12_a_call_that_is_passed_over_and_not_cancelled_succeeds() {
     assert_eq!(run.pair.a.pending.overload().allocated(), 0);
 }
 
-/// A busy driver can read an answer before it runs a timer that is due. Each expired call then gets
-/// the free slot in turn, and fails without being sent.
+/// §5.12.12. A busy driver can read an answer before it runs a timer that is due. Each expired call
+/// then gets the free slot in turn, and fails without being sent.
 #[test]
-fn s5_12_12_calls_that_expire_before_their_timer_runs_leave_no_record() {
+fn calls_that_expire_before_their_timer_runs_leave_no_record() {
     let one_slot = Config { in_flight_max: 1, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), one_slot);
     let (_, running) = pair.call(b"holds the slot");
@@ -196,9 +203,10 @@ fn s5_12_12_calls_that_expire_before_their_timer_runs_leave_no_record() {
     assert_eq!(pair.a.pending.overload().allocated(), 0);
 }
 
-/// Calls are answered, cancelled or expire, in any order, and the caller's timers run late.
+/// §5.12.12. Calls are answered, cancelled or expire, in any order, and the caller's timers run
+/// late.
 #[test]
-fn s5_12_12_no_order_of_endings_leaves_a_record() {
+fn no_order_of_endings_leaves_a_record() {
     for seed in 0..50 {
         let mut rng = Rng::new(seed);
         let few_slots = Config { in_flight_max: 1 + rng.below(4), ..Config::default() };
@@ -226,8 +234,9 @@ fn s5_12_12_no_order_of_endings_leaves_a_record() {
     }
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_cancelling_a_batch_starts_none_of_its_waiting_calls() {
+fn cancelling_a_batch_starts_none_of_its_waiting_calls() {
     let mut pair = Pair::connected();
     let mut call = || pair.a.request(pair.now, within(TIMEOUT, b"")).expect("taken");
     let batch = (0..2_000).map(|_| call()).collect::<Vec<_>>();
@@ -241,8 +250,9 @@ fn s5_12_2_cancelling_a_batch_starts_none_of_its_waiting_calls() {
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1, "the call that was kept");
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_patient_calls_have_their_own_slots_unless_either_end_sets_a_limit() {
+fn patient_calls_have_their_own_slots_unless_either_end_sets_a_limit() {
     for (own, peers, patient, brief) in
         [(16_384, 16_384, 11_520, 768), (16_384, 1_024, 768, 0), (2_048, 16_384, 1_536, 0)]
     {

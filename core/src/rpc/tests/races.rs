@@ -5,9 +5,10 @@ use core::assert_matches;
 
 use super::*;
 
-/// A new call reuses the only slot while the cancelled call's chunks and answer are in transit.
+/// §5.4.3. A new call reuses the only slot while the cancelled call's chunks and answer are in
+/// transit.
 #[test]
-fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
+fn chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
     let narrow = Config { in_flight_max: 1, ..Config::default() };
     let shape = Shape::BIDIRECTIONAL;
     // Short chunks, and long ones. On a slow link, those are cut off in the middle.
@@ -80,10 +81,10 @@ fn s5_4_3_chunks_and_answers_of_a_cancelled_call_are_not_the_next_one_s() {
     }
 }
 
-/// Streams of both sides go on in both directions until they are answered; only then is the
+/// §5.9.1. Streams of both sides go on in both directions until they are answered; only then is the
 /// connection drained.
 #[test]
-fn s5_9_1_streams_both_ways_outlive_a_go_away() {
+fn streams_both_ways_outlive_a_go_away() {
     for both in [false, true] {
         let mut pair = Pair::connected();
         let now = pair.now;
@@ -126,9 +127,9 @@ fn s5_9_1_streams_both_ways_outlive_a_go_away() {
     }
 }
 
-/// The call fails as never sent, and the next queued call takes its place.
+/// §5.12.2. The call fails as never sent, and the next queued call takes its place.
 #[test]
-fn s5_12_2_a_deadline_passes_while_a_call_waits_for_room() {
+fn a_deadline_passes_while_a_call_waits_for_room() {
     let narrow = Config { in_flight_max: 2, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), narrow);
     let body = vec![1; 40_000];

@@ -73,8 +73,9 @@ fn room(totals: [u64; 3]) -> Vec<u8> {
     frame(FrameHeader::new(Kind::Room, 0), &[], totals.map(u64::to_le_bytes).as_flattened())
 }
 
+/// §5.6.8.
 #[test]
-fn s5_6_8_a_bare_connection_refuses_messages_of_any_size_and_their_sender_learns_it() {
+fn a_bare_connection_refuses_messages_of_any_size_and_their_sender_learns_it() {
     let mut mail = Mail::new();
     for len in [4, 200_000, 9_000, 8_000].repeat(75) {
         mail.queue(len);
@@ -91,8 +92,9 @@ fn s5_6_8_a_bare_connection_refuses_messages_of_any_size_and_their_sender_learns
     mail.pair.call(b"calls pass");
 }
 
+/// §5.9.2.
 #[test]
-fn s5_9_2_a_slow_receiver_prolongs_the_drain() {
+fn a_slow_receiver_prolongs_the_drain() {
     let mut pair = pair_of(Config::default());
     (0..30).for_each(|_| pair.a.try_one_way(pair.now, request(&[0; 8_000])).expect("room"));
     pair.a.go_away(pair.now);
@@ -109,8 +111,9 @@ fn s5_9_2_a_slow_receiver_prolongs_the_drain() {
     );
 }
 
+/// §5.12.3.
 #[test]
-fn s5_12_3_a_request_waits_until_the_peer_has_released_room_and_asks_for_it() {
+fn a_request_waits_until_the_peer_has_released_room_and_asks_for_it() {
     let mut pair = reporting();
     let body = [0; 100_000];
     let calls = [(); 3].map(|()| pair.a.request(pair.now, request(&body)).expect("taken"));
@@ -129,8 +132,9 @@ fn s5_12_3_a_request_waits_until_the_peer_has_released_room_and_asks_for_it() {
     assert_eq!(inbound_ids(&events(&mut pair.b)).len(), 1, "the other calls are still open");
 }
 
+/// §5.12.11.
 #[test]
-fn s5_12_11_requests_that_are_given_up_or_refused_are_released() {
+fn requests_that_are_given_up_or_refused_are_released() {
     let mut pair = pair_of(Config { transmit_len_max: 20_000, ..tight() });
     let body = [0; 100_000];
     for writes in [0, 1, 9] {
@@ -152,8 +156,9 @@ fn s5_12_11_requests_that_are_given_up_or_refused_are_released() {
     assert_eq!((status(&mut pair.a).code, pair.a.reports.held()), (Code::DeadlineExceeded, 0));
 }
 
+/// §5.12.11.
 #[test]
-fn s5_12_11_a_report_that_cannot_be_true_ends_the_connection() {
+fn a_report_that_cannot_be_true_ends_the_connection() {
     let charge = u64::from(charge_of(9_000));
     let short = frame(FrameHeader::new(Kind::Room, 0), &[], &[0; TOTALS_LEN - 1]);
     let longer = frame(FrameHeader::new(Kind::Room, 0), &[], &[0; TOTALS_LEN + 7]);
@@ -176,8 +181,9 @@ fn s5_12_11_a_report_that_cannot_be_true_ends_the_connection() {
     }
 }
 
+/// §5.7.7.
 #[test]
-fn s5_7_7_a_peer_that_ignores_the_reports_is_refused_at_the_bound() {
+fn a_peer_that_ignores_the_reports_is_refused_at_the_bound() {
     let mut pair = reporting();
     let body = vec![0; 100_000];
     let (_, id) = pair.call(b"names the method");

@@ -131,16 +131,18 @@ fn responses_of(end: &mut End) -> usize {
     events(end).into_iter().filter(is_answer).count()
 }
 
+/// §5.12.7.
 #[test]
-fn s5_12_7_large_answers_use_a_link_as_fully_as_requests() {
+fn large_answers_use_a_link_as_fully_as_requests() {
     let path = || Path::new(1_250_000_000, MS / 2);
     let requests = path().share_of_calls(1 << 20, 0);
     let answers = path().share_of_calls(0, 1 << 20);
     assert!(requests > 0.97 && answers > requests - 0.005, "{answers} and {requests}");
 }
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_idle_subscriptions_do_not_slow_a_download() {
+fn idle_subscriptions_do_not_slow_a_download() {
     let download = |subscriptions, chunks, len| {
         let mut path = Path::new(125_000_000, 80 * MS);
         path.download(1, 1, 10);

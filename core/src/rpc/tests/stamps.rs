@@ -33,8 +33,9 @@ fn cause(pair: &mut Pair, ahead: Duration, act: Act) -> (Timestamp, Vec<u8>) {
     (stamp, drain(&mut pair.a, pair.now))
 }
 
+/// §5.3.6.
 #[test]
-fn s5_3_6_the_clock_has_passed_the_senders_before_the_event_can_be_taken() {
+fn the_clock_has_passed_the_senders_before_the_event_can_be_taken() {
     for (name, act) in ACTS {
         let mut pair = Pair::connected();
         let (stamp, bytes) = cause(&mut pair, 400 * MS, act);
@@ -47,8 +48,9 @@ fn s5_3_6_the_clock_has_passed_the_senders_before_the_event_can_be_taken() {
     }
 }
 
+/// §5.3.6.
 #[test]
-fn s5_3_6_a_frame_with_a_refused_stamp_is_handled() {
+fn a_frame_with_a_refused_stamp_is_handled() {
     for (name, act) in ACTS {
         let mut pair = Pair::connected();
         let (stamp, bytes) = cause(&mut pair, 600 * MS, act);
@@ -60,8 +62,9 @@ fn s5_3_6_a_frame_with_a_refused_stamp_is_handled() {
     }
 }
 
+/// §5.3.6.
 #[test]
-fn s5_3_6_an_end_or_a_cancel_is_handled_whatever_its_extension() {
+fn an_end_or_a_cancel_is_handled_whatever_its_extension() {
     let end = FrameHeader { flags: FLAG_END, ..FrameHeader::new(Kind::Data, FIRST) };
     let extensions: [(&str, &[u8]); 4] = [
         ("none", &[]),

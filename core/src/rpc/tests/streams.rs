@@ -24,8 +24,9 @@ impl Pair {
     }
 }
 
+/// §5.12.5.
 #[test]
-fn s5_12_5_a_chunk_beyond_the_callers_message_limit_fails_at_its_sender() {
+fn a_chunk_beyond_the_callers_message_limit_fails_at_its_sender() {
     let len_max = 20_000;
     let caller = Config { message_len_max: 20_000, ..Config::default() };
     let mut pair = Pair::connected_with(caller, Config::default());
@@ -46,8 +47,9 @@ fn s5_12_5_a_chunk_beyond_the_callers_message_limit_fails_at_its_sender() {
     }
 }
 
+/// §5.11.1.
 #[test]
-fn s5_11_1_every_shape_goes_there_and_back() {
+fn every_shape_goes_there_and_back() {
     for shape in SHAPES {
         let mut pair = Pair::connected();
         let (ours, theirs, id) = pair.open(shape);
@@ -101,8 +103,9 @@ fn s5_11_1_every_shape_goes_there_and_back() {
     }
 }
 
+/// §5.11.1.
 #[test]
-fn s5_11_1_a_stream_opened_before_the_hello_waits_for_it() {
+fn a_stream_opened_before_the_hello_waits_for_it() {
     let mut pair = Pair::new();
     let shape = Shape::CLIENT_STREAMING;
     let call = pair.a.request(pair.now, Request { shape, ..request(b"early") }).expect("taken");
@@ -128,9 +131,10 @@ fn s5_11_1_a_stream_opened_before_the_hello_waits_for_it() {
     );
 }
 
-/// A stream cannot send chunks while its request is queued, and does not block other streams.
+/// §5.11.3. A stream cannot send chunks while its request is queued, and does not block other
+/// streams.
 #[test]
-fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
+fn chunks_of_a_call_whose_request_waits_do_not_go() {
     let narrow = Config { in_flight_max: 4, ..Config::default() };
     let mut pair = Pair::connected_with(Config::default(), narrow);
     let shape = Shape::CLIENT_STREAMING;
@@ -179,9 +183,10 @@ fn s5_11_3_chunks_of_a_call_whose_request_waits_do_not_go() {
     );
 }
 
-/// Cancelling many blocked streams must not lose the notification of another blocked stream.
+/// §5.11.5. Cancelling many blocked streams must not lose the notification of another blocked
+/// stream.
 #[test]
-fn s5_11_5_a_stream_is_notified_of_room_whoever_else_has_waited_for_it() {
+fn a_stream_is_notified_of_room_whoever_else_has_waited_for_it() {
     let small = Config { outbound_len_max: 64 * 1024, ..Config::default() };
     let mut pair = Pair::connected_with(small, Config::default());
     let (stream, ..) = pair.open(Shape::CLIENT_STREAMING);
@@ -201,8 +206,9 @@ fn s5_11_5_a_stream_is_notified_of_room_whoever_else_has_waited_for_it() {
     assert_matches!(events(&mut pair.a)[..], [Event::Sendable(of)] if of == stream);
 }
 
+/// §5.11.3.
 #[test]
-fn s5_11_3_credit_for_a_call_whose_request_has_not_begun_ends_the_connection() {
+fn credit_for_a_call_whose_request_has_not_begun_ends_the_connection() {
     let mut stranger = Half::open(true, Shape::UNARY);
     let request = Request { shape: Shape::CLIENT_STREAMING, ..request(&[1; 70_000]) };
     let large = stranger.end.request(start(), request).expect("taken");

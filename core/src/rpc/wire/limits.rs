@@ -114,8 +114,9 @@ mod tests {
     use crate::rpc::types::fingerprint::Fingerprint;
     use crate::rpc::types::request::Shape;
 
+    /// §5.7.1.
     #[test]
-    fn s5_7_1_a_message_is_within_what_the_peer_accepts() {
+    fn a_message_is_within_what_the_peer_accepts() {
         let limits = Limits { message_len_max: 100, headers_len_max: 10 };
         let headers = Headers::new().with("key", b"1234").expect("it is short");
         let short = vec![Bytes::new()];

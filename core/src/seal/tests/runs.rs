@@ -25,8 +25,9 @@ fn switched(id: u64) -> (Seal<RustCrypto>, KeyId, KeyId) {
     (seal, old, new)
 }
 
+/// §2.7.
 #[test]
-fn s2_7_a_member_is_sealed_for_with_the_key_that_it_announces() {
+fn a_member_is_sealed_for_with_the_key_that_it_announces() {
     let (mut one, old, new) = switched(1);
     let mut two = node(2, 0);
     one.handle_member(TWO, Epoch::new(0), Some(old));
@@ -38,8 +39,9 @@ fn s2_7_a_member_is_sealed_for_with_the_key_that_it_announces() {
     assert_eq!(key_of(&of_run(&mut one, 1, 2, 3)), new);
 }
 
+/// §2.7.
 #[test]
-fn s2_7_a_datagram_under_the_key_in_use_outweighs_late_metadata() {
+fn a_datagram_under_the_key_in_use_outweighs_late_metadata() {
     let (mut one, old, new) = switched(1);
     let (mut two, ..) = switched(2);
     one.handle_member(TWO, Epoch::new(0), Some(old));
@@ -49,9 +51,9 @@ fn s2_7_a_datagram_under_the_key_in_use_outweighs_late_metadata() {
     assert_eq!(key_of(&of_run(&mut one, 1, 2, 6)), old, "a later run has shown nothing");
 }
 
-/// A salt with a counter that begins again would repeat nonces.
+/// §2.8. A salt with a counter that begins again would repeat nonces.
 #[test]
-fn s2_8_no_two_sessions_share_a_salt() {
+fn no_two_sessions_share_a_salt() {
     let (mut one, old, _) = switched(1);
     one.handle_member(TWO, Epoch::new(0), Some(old));
     let mut datagrams = [2, 3].map(|to| of_run(&mut one, 1, to, 1)).to_vec();
@@ -62,8 +64,9 @@ fn s2_8_no_two_sessions_share_a_salt() {
     assert_eq!(salts.len(), 3);
 }
 
+/// §2.9.
 #[test]
-fn s2_9_a_later_stamp_of_a_proven_run_begins_a_session_whatever_the_clocks_say() {
+fn a_later_stamp_of_a_proven_run_begins_a_session_whatever_the_clocks_say() {
     // In the first case, the sender's clock is behind. In the second, the receiver's clock was
     // ahead when the receiver started.
     for (started, ahead) in [(0, 120), (5_000, 0)] {

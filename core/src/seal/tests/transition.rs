@@ -15,8 +15,9 @@ fn sent(from: &mut Seal<RustCrypto>, to: u64, secs: u64) -> Vec<u8> {
     datagram
 }
 
+/// §2.10.2.
 #[test]
-fn s2_10_2_both_kinds_are_read_while_some_have_no_secret() {
+fn both_kinds_are_read_while_some_have_no_secret() {
     let mut required = node(2, 0);
     let mut open_minded = transitional(2);
     let plain = payload(1, 1, 20);
@@ -37,8 +38,9 @@ fn s2_10_2_both_kinds_are_read_while_some_have_no_secret() {
     assert_eq!(open(&mut open_minded, &plain, 1), Err(Refusal::Plain));
 }
 
+/// §2.10.2.
 #[test]
-fn s2_10_2_what_is_sent_is_sealed_for_those_that_encrypt() {
+fn what_is_sent_is_sealed_for_those_that_encrypt() {
     let mut one = transitional(1);
     let two = NodeId::new(2);
     let key = one.key_in_use();
@@ -58,9 +60,10 @@ fn s2_10_2_what_is_sent_is_sealed_for_those_that_encrypt() {
     assert_eq!(sent(&mut one, 2, 1)[0], 0x81, "whatever it is");
 }
 
-/// A peer that sends sealed datagrams gets sealed replies, even before its metadata is known.
+/// §2.10.1. A peer that sends sealed datagrams gets sealed replies, even before its metadata is
+/// known.
 #[test]
-fn s2_10_1_who_has_been_heard_encrypts() {
+fn who_has_been_heard_encrypts() {
     let mut one = node(1, 0);
     let mut two = transitional(2);
     let id = NodeId::new(1);

@@ -49,8 +49,9 @@ fn a_call_that_cannot_begin_names_the_reason() {
     }
 }
 
+/// §5.4.3.
 #[test]
-fn s5_4_3_a_cancel_reaches_the_handler_and_ends_the_call() {
+fn a_cancel_reaches_the_handler_and_ends_the_call() {
     let mut net = Net::joined(0, 2, Setup::default());
     net.hosts[1].echoes = false;
     let call = net.call(0, 1, request(b""));
@@ -65,8 +66,9 @@ fn s5_4_3_a_cancel_reaches_the_handler_and_ends_the_call() {
     assert!(net.hosts[0].responses.is_empty());
 }
 
+/// §5.12.8.
 #[test]
-fn s5_12_8_a_stream_gets_its_credit_back() {
+fn a_stream_gets_its_credit_back() {
     const CHUNKS: usize = 40;
     let mut net = Net::joined(0, 2, Setup::default());
     net.hosts[1].echoes = false;
@@ -91,8 +93,9 @@ fn s5_12_8_a_stream_gets_its_credit_back() {
     assert_eq!(net.response(0, call).unwrap(), "up");
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_calls_that_wait_survive_simultaneous_dials() {
+fn calls_that_wait_survive_simultaneous_dials() {
     let rpc = rpc::Config { in_flight_max: 1, ..rpc::Config::default() };
     for seed in 0..6 {
         let mut net = Net::joined(seed, 2, Setup { rpc: rpc.clone(), ..Setup::default() });
@@ -113,8 +116,9 @@ fn s5_9_8_calls_that_wait_survive_simultaneous_dials() {
     }
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_a_call_that_has_moved_keeps_its_handle() {
+fn a_call_that_has_moved_keeps_its_handle() {
     let rpc = rpc::Config { in_flight_max: 1, ..rpc::Config::default() };
     let mut net = Net::joined(0, 2, Setup { rpc, ..Setup::default() });
     net.hosts[1].echoes = false;
@@ -143,8 +147,9 @@ fn a_failed_dial_names_the_member_and_the_cause() {
     );
 }
 
+/// §4.15.
 #[test]
-fn s4_15_a_killed_member_is_known_by_its_refusal() {
+fn a_killed_member_is_known_by_its_refusal() {
     let mut net = Net::joined(0, 4, Setup::default());
     net.run_for(secs(10));
     net.kill(3);
@@ -153,8 +158,9 @@ fn s4_15_a_killed_member_is_known_by_its_refusal() {
     assert_ne!(death.cause, Cause::Silence);
 }
 
+/// §5.8.3.
 #[test]
-fn s5_8_3_a_silent_connection_is_replaced() {
+fn a_silent_connection_is_replaced() {
     let mut net = Net::joined(0, 2, Setup::default());
     net.run_for(secs(3));
     net.hosts[1].sockets.values_mut().for_each(|end| end.is_stalled = true);
@@ -166,9 +172,10 @@ fn s5_8_3_a_silent_connection_is_replaced() {
     assert_eq!(net.hosts[0].responses[&call].as_ref().unwrap(), "new");
 }
 
+/// §5.9.3.
 #[test]
 #[ignore = "slow"]
-fn s5_9_3_idle_nodes_keep_few_connections() {
+fn idle_nodes_keep_few_connections() {
     let mut net = Net::joined(0, 24, Setup::default());
     net.run_for(secs(20 * 60));
     let sockets: usize = net.hosts.iter().map(|host| host.sockets.len()).sum();
@@ -176,8 +183,9 @@ fn s5_9_3_idle_nodes_keep_few_connections() {
     assert!(net.has_converged());
 }
 
+/// §5.9.3.
 #[test]
-fn s5_9_3_a_lifeline_stays_open_while_it_is_idle() {
+fn a_lifeline_stays_open_while_it_is_idle() {
     let mut net = Net::joined(0, 2, Setup::default());
     let sockets = |net: &Net| net.hosts[0].sockets.keys().copied().collect::<Vec<_>>();
     let before = sockets(&net);
@@ -185,8 +193,9 @@ fn s5_9_3_a_lifeline_stays_open_while_it_is_idle() {
     assert_eq!((sockets(&net), before.len()), (before, 1));
 }
 
+/// §5.14.3.
 #[test]
-fn s5_14_3_a_node_with_the_certificate_of_another_cannot_join() {
+fn a_node_with_the_certificate_of_another_cannot_join() {
     let mut net = Net::new(0, 3, Setup { is_certified: true, ..Setup::default() });
     net.hosts[2].certificate = id(7);
     net.run_for(secs(10));
@@ -196,8 +205,9 @@ fn s5_14_3_a_node_with_the_certificate_of_another_cannot_join() {
     assert_eq!(joins.collect::<Vec<_>>(), [1, 1, 0]);
 }
 
+/// §5.14.3.
 #[test]
-fn s5_14_3_no_call_reaches_or_leaves_a_peer_with_a_wrong_id() {
+fn no_call_reaches_or_leaves_a_peer_with_a_wrong_id() {
     let mut net = Net::joined(0, 2, Setup { is_certified: true, ..Setup::default() });
     net.hosts[1].certificate = id(7);
     net.hosts.iter_mut().for_each(|host| host.echoes = false);

@@ -131,8 +131,9 @@ fn the_deadline_has_come_while_there_may_be_output() {
     assert_eq!(bench.stack.poll_timeout(), Some(bench.now.mono));
 }
 
+/// §5.1.6.
 #[test]
-fn s5_1_6_a_peer_that_says_nothing_is_closed_and_delays_no_leave() {
+fn a_peer_that_says_nothing_is_closed_and_delays_no_leave() {
     let mut bench = Bench::new();
     let silent = bench.greeted();
     assert_eq!(closes(&bench.wait(millis(4_999)), silent.socket), 0);
@@ -197,8 +198,9 @@ fn a_write_is_repeated_only_after_progress() {
     assert_eq!(bench.stack.unsent(socket).unwrap().len(), len - 1);
 }
 
+/// §5.1.5.
 #[test]
-fn s5_1_5_a_peer_of_another_cluster_gets_the_hello_before_the_close() {
+fn a_peer_of_another_cluster_gets_the_hello_before_the_close() {
     let mut bench = Bench::new();
     let mut peer = bench.accept("another");
     bench.read(&mut peer);
@@ -210,8 +212,9 @@ fn s5_1_5_a_peer_of_another_cluster_gets_the_hello_before_the_close() {
     assert_matches!(reason, Some(rpc::Event::Closed(rpc::CloseReason::ForeignCluster { .. })));
 }
 
+/// §5.14.3.
 #[test]
-fn s5_14_3_nothing_is_handled_before_the_id_is_verified_and_nothing_is_lost() {
+fn nothing_is_handled_before_the_id_is_verified_and_nothing_is_lost() {
     for is_genuine in [Some(true), Some(false), None] {
         let mut bench = Bench::new();
         bench.stack.membership_mut().set_certified(Certified::All);
@@ -242,8 +245,9 @@ fn s5_14_3_nothing_is_handled_before_the_id_is_verified_and_nothing_is_lost() {
     }
 }
 
+/// §5.6.9.
 #[test]
-fn s5_6_9_one_way_messages_are_confirmed_only_once_they_are_polled() {
+fn one_way_messages_are_confirmed_only_once_they_are_polled() {
     let mut bench = Bench::new();
     let mut peer = bench.connected();
     for _ in 0..100 {
@@ -259,8 +263,9 @@ fn s5_6_9_one_way_messages_are_confirmed_only_once_they_are_polled() {
     assert!(!peer.connection.has_one_ways());
 }
 
+/// §5.8.1.
 #[test]
-fn s5_8_1_a_stack_that_only_reads_sends_heartbeats() {
+fn a_stack_that_only_reads_sends_heartbeats() {
     let mut bench = Bench::new();
     let mut peer = bench.connected();
 
@@ -271,8 +276,9 @@ fn s5_8_1_a_stack_that_only_reads_sends_heartbeats() {
     assert!(bench.stack.unsent(peer.socket).is_some());
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_the_user_gets_no_chunk_of_an_upload_that_a_leave_refuses() {
+fn the_user_gets_no_chunk_of_an_upload_that_a_leave_refuses() {
     for is_leaving in [false, true] {
         let mut bench = Bench::new();
         let mut peer = bench.greeted();

@@ -28,8 +28,9 @@ fn exits_within(net: &mut Net, host: usize, time: core::time::Duration) -> bool 
     net.run_until(time, |net| net.hosts[host].has_exited)
 }
 
+/// §5.9.4.
 #[test]
-fn s5_9_4_no_answer_is_lost_if_either_node_leaves_while_the_caller_is_busy() {
+fn no_answer_is_lost_if_either_node_leaves_while_the_caller_is_busy() {
     for (seed, leaver) in (0..6).zip([0, 1].into_iter().cycle()) {
         let (mut net, calls) = with_open_calls(seed);
         leave(&mut net, leaver);
@@ -46,8 +47,9 @@ fn s5_9_4_no_answer_is_lost_if_either_node_leaves_while_the_caller_is_busy() {
     }
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_lone_node_exits_at_once() {
+fn a_lone_node_exits_at_once() {
     let mut net = Net::new(0, 1, Setup::default());
     net.run_for(secs(1));
     leave(&mut net, 0);
@@ -55,8 +57,9 @@ fn s5_9_5_a_lone_node_exits_at_once() {
     assert_eq!(net.hosts[0].stack.poll_timeout(), None);
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_leaver_calls_only_for_its_requests_and_takes_only_call_backs() {
+fn a_leaver_calls_only_for_its_requests_and_takes_only_call_backs() {
     let mut net = Net::joined(0, 2, Setup::default());
     net.hosts.iter_mut().for_each(|host| host.echoes = false);
     let outer = net.call(0, 1, request(b"outer"));
@@ -84,8 +87,9 @@ fn s5_9_5_a_leaver_calls_only_for_its_requests_and_takes_only_call_backs() {
     assert!(exits_within(&mut net, 1, millis(100)));
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_calls_that_outlast_drain_timeout_end_before_the_exit() {
+fn calls_that_outlast_drain_timeout_end_before_the_exit() {
     for leaver in [0, 1] {
         let (mut net, calls) = with_open_calls(0);
         leave(&mut net, leaver);
@@ -99,8 +103,9 @@ fn s5_9_5_calls_that_outlast_drain_timeout_end_before_the_exit() {
     }
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_peer_that_never_reads_delays_the_exit_only_until_drain_timeout() {
+fn a_peer_that_never_reads_delays_the_exit_only_until_drain_timeout() {
     let (mut net, _) = with_open_calls(0);
     net.hosts[0].busy_until = net.now.mono + secs(3_600);
     net.answer(1);
@@ -109,8 +114,9 @@ fn s5_9_5_a_peer_that_never_reads_delays_the_exit_only_until_drain_timeout() {
     assert!(exits_within(&mut net, 1, secs(21)));
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_an_idle_subscription_is_cancelled() {
+fn an_idle_subscription_is_cancelled() {
     let mut net = Net::joined(0, 2, Setup::default());
     net.hosts[1].echoes = false;
     let call = net.call(0, 1, Request { shape: Shape::SERVER_STREAMING, ..request(b"") });
@@ -120,8 +126,9 @@ fn s5_9_5_an_idle_subscription_is_cancelled() {
     assert_eq!(net.response(0, call).unwrap_err().code, Code::Cancelled);
 }
 
+/// §4.9.8.
 #[test]
-fn s4_9_8_an_evicted_node_exits() {
+fn an_evicted_node_exits() {
     let mut net = Net::joined(0, 3, Setup::default());
     net.hosts[0].stack.membership_mut().evict(net.now, id(2)).unwrap();
     assert!(exits_within(&mut net, 2, secs(6)));
@@ -137,8 +144,9 @@ fn the_leave_of_membership_is_a_whole_leave_too() {
     assert!(calls.into_iter().all(|call| net.response(0, call).is_ok()));
 }
 
+/// §5.9.8.
 #[test]
-fn s5_9_8_an_upload_that_is_about_to_move_has_not_ended() {
+fn an_upload_that_is_about_to_move_has_not_ended() {
     let rpc = rpc::Config { in_flight_max: 1, ..rpc::Config::default() };
     let mut net = Net::joined(0, 3, Setup { rpc, ..Setup::default() });
     net.hosts[1].echoes = false;

@@ -54,8 +54,9 @@ fn flush(net: &mut Net) -> Result<(), Status> {
     result_of(net, flush).expect("the flush ends")
 }
 
+/// §5.6.2.
 #[test]
-fn s5_6_2_messages_begin_once_and_in_order_although_connections_break() {
+fn messages_begin_once_and_in_order_although_connections_break() {
     for seed in 0..4 {
         let mut net = Net::joined(seed, 3, Setup { is_certified: seed == 3, ..Setup::default() });
         for round in 0..8 {
@@ -72,8 +73,9 @@ fn s5_6_2_messages_begin_once_and_in_order_although_connections_break() {
     }
 }
 
+/// §5.6.3.
 #[test]
-fn s5_6_3_messages_that_a_connection_drops_are_repeated() {
+fn messages_that_a_connection_drops_are_repeated() {
     let rpc = rpc::Config { events_max: 16, ..rpc::Config::default() };
     let mut net = Net::joined(0, 2, Setup { rpc, ..Setup::default() });
     send(&mut net, 0..200, 4);
@@ -84,8 +86,9 @@ fn s5_6_3_messages_that_a_connection_drops_are_repeated() {
     assert!(links.any(|(_, link)| link.connection.stats().one_way_dropped > 0));
 }
 
+/// §5.6.6.
 #[test]
-fn s5_6_6_a_flush_waits_until_the_receiver_has_taken_the_messages() {
+fn a_flush_waits_until_the_receiver_has_taken_the_messages() {
     let mut net = Net::joined(0, 2, Setup::default());
     assert_eq!(flush(&mut net), Ok(()), "there is nothing to wait for");
 
@@ -97,8 +100,9 @@ fn s5_6_6_a_flush_waits_until_the_receiver_has_taken_the_messages() {
     assert_eq!(result_of(&net, flush), Some(Ok(())));
 }
 
+/// §5.6.6.
 #[test]
-fn s5_6_6_messages_to_a_run_that_has_ended_are_reported_once_and_reach_no_other_run() {
+fn messages_to_a_run_that_has_ended_are_reported_once_and_reach_no_other_run() {
     let mut net = Net::joined(0, 3, Setup::default());
     send(&mut net, 0..5, 4);
     net.kill(1);
@@ -122,8 +126,9 @@ fn s5_6_6_messages_to_a_run_that_has_ended_are_reported_once_and_reach_no_other_
     assert_eq!(received(&net), [5, 6, 7, 8], "the new channel's numbers are no copies");
 }
 
+/// §5.6.2.
 #[test]
-fn s5_6_2_messages_to_a_frozen_peer_are_bounded_and_given_up_at_its_death() {
+fn messages_to_a_frozen_peer_are_bounded_and_given_up_at_its_death() {
     let rpc =
         rpc::Config { message_len_max: 65_536, request_budget: 200_000, ..rpc::Config::default() };
     let mut net = Net::joined(0, 3, Setup { rpc, ..Setup::default() });
@@ -142,8 +147,9 @@ fn s5_6_2_messages_to_a_frozen_peer_are_bounded_and_given_up_at_its_death() {
     assert!(net.hosts[0].stack.router.outboxes.is_empty());
 }
 
+/// §5.9.3.
 #[test]
-fn s5_9_3_connections_that_have_carried_messages_close_once_they_are_idle() {
+fn connections_that_have_carried_messages_close_once_they_are_idle() {
     const COUNT: usize = 16;
     let sockets = |net: &Net| net.hosts.iter().map(|host| host.sockets.len()).sum::<usize>();
     let mut net = Net::joined(0, COUNT, Setup::default());
@@ -199,8 +205,9 @@ fn a_message_that_is_refused_names_the_reason_and_is_never_sent() {
     assert_eq!((result_of(&net, flush), numbers), (Some(Ok(())), [0, 1, 2].into()));
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_no_accepted_message_is_lost_if_either_node_leaves() {
+fn no_accepted_message_is_lost_if_either_node_leaves() {
     for (seed, leaver) in [(0, 0), (1, 1)] {
         let mut net = Net::joined(seed, 3, Setup::default());
         send(&mut net, 0..1, 4);
@@ -216,8 +223,9 @@ fn s5_9_5_no_accepted_message_is_lost_if_either_node_leaves() {
     }
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_leaver_dials_for_its_messages_and_takes_no_new_ones() {
+fn a_leaver_dials_for_its_messages_and_takes_no_new_ones() {
     let mut net = Net::joined(0, 3, Setup::default());
     net.break_connections(0);
     send(&mut net, 0..3, 4);
@@ -230,8 +238,9 @@ fn s5_9_5_a_leaver_dials_for_its_messages_and_takes_no_new_ones() {
     assert!(net.hosts[0].stack.flush(net.now, id(1), SHARED).is_err(), "no event could follow");
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_leaver_passes_on_the_message_that_it_handles() {
+fn a_leaver_passes_on_the_message_that_it_handles() {
     let mut net = Net::joined(0, 3, Setup::default());
     net.hosts[0].busy_until = net.now.mono + millis(100);
     net.hosts[2].stack.one_way(net.now, id(0), SHARED, request(&[7, 0, 0, 0])).unwrap();
@@ -243,8 +252,9 @@ fn s5_9_5_a_leaver_passes_on_the_message_that_it_handles() {
     assert_eq!(received(&net), [7]);
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_leaver_reports_the_messages_that_it_cannot_deliver_before_its_exit() {
+fn a_leaver_reports_the_messages_that_it_cannot_deliver_before_its_exit() {
     for (is_killed, time_max) in [(true, secs(6)), (false, secs(31))] {
         let mut net = Net::joined(0, 3, Setup::default());
         send(&mut net, 0..3, 4);

@@ -142,8 +142,9 @@ fn a_cancel_or_an_answer_drops_the_chunks_of_a_pause() {
     }
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_leave_waits_for_a_paused_download_and_its_exit_ends_the_pause() {
+fn a_leave_waits_for_a_paused_download_and_its_exit_ends_the_pause() {
     let (mut net, [call, inbound]) = with_stream(Shape::SERVER_STREAMING);
     net.hosts[0].stack.pause(call);
     send(&mut net, 1, inbound, 0, 3);

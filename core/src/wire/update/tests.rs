@@ -219,9 +219,10 @@ fn a_cut_claim_is_none() {
     }
 }
 
+/// §2.5.1.
 #[test]
 #[ignore = "slow"]
-fn s2_5_1_a_flipped_bit_makes_a_claim_malformed() {
+fn a_flipped_bit_makes_a_claim_malformed() {
     let mut rng = Rng::new(3);
     let metadata = [0x5a; 24];
     for _ in 0..500 {

@@ -12,8 +12,9 @@ fn second() -> Destination {
     Destination::new(addr(2), Some(NodeId::new(2)))
 }
 
+/// §4.15.1.
 #[test]
-fn s4_15_1_a_lifeline_stays_however_long_it_is_idle() {
+fn a_lifeline_stays_however_long_it_is_idle() {
     let pair = Pair::default();
     pair.connect();
     let links = &pair.sides[0].links;
@@ -28,9 +29,10 @@ fn s4_15_1_a_lifeline_stays_however_long_it_is_idle() {
     }
 }
 
-/// Gossip for a leaving member, such as the ack of its leave, stays queued until its hello arrives.
+/// §5.9.5. Gossip for a leaving member, such as the ack of its leave, stays queued until its hello
+/// arrives.
 #[test]
-fn s5_9_5_what_waits_for_a_peer_that_has_left_is_written_before_the_go_away() {
+fn what_waits_for_a_peer_that_has_left_is_written_before_the_go_away() {
     let pair = Pair::default();
     let [near, far] = pair.sides.each_ref().map(|side| &side.links);
     let now = pair.runtime.now();
@@ -90,8 +92,9 @@ fn a_flush_that_fails_ends_the_connection() {
     assert_eq!((near.len(), far.len()), (0, 0));
 }
 
+/// §4.9.5.
 #[test]
-fn s4_9_5_a_run_that_is_gone_keeps_no_other_run_out() {
+fn a_run_that_is_gone_keeps_no_other_run_out() {
     let pair = Pair::default();
     let links = &pair.sides[0].links;
     let gone = Member::new(NodeId::new(2), Epoch::new(9), addr(2));
@@ -100,8 +103,9 @@ fn s4_9_5_a_run_that_is_gone_keeps_no_other_run_out() {
     assert!(pair.call(&pair.connect(), b"echo").result.is_ok());
 }
 
+/// §5.9.7.
 #[test]
-fn s5_9_7_connections_that_end_before_they_have_worked_back_off() {
+fn connections_that_end_before_they_have_worked_back_off() {
     for (end, is_called) in [(Link::peer_gone as fn(&Link, Now), true), (Link::go_away, false)] {
         let pair = Pair::default();
         let backs_off = || {
@@ -127,8 +131,9 @@ fn s5_9_7_connections_that_end_before_they_have_worked_back_off() {
     }
 }
 
+/// §5.13.5.
 #[test]
-fn s5_13_5_a_connection_without_a_hello_goes_away_after_it() {
+fn a_connection_without_a_hello_goes_away_after_it() {
     let pair = Pair::default();
     let [near, far] = pair.sides.each_ref().map(|side| &side.links);
     let link = near.find_or_dial(pair.runtime.now(), second()).expect("a link");

@@ -369,10 +369,10 @@ fn of_several_deadlines_the_earliest_counts() {
     assert_eq!(target.deadline(now), Some(now + Duration::from_secs(1)));
 }
 
-/// A peer that may have this node's hello may call, so a leave waits for its go-away, but not for
-/// longer than `keepalive_calls`.
+/// §5.9.5. A peer that may have this node's hello may call, so a leave waits for its go-away, but
+/// not for longer than `keepalive_calls`.
 #[test]
-fn s5_9_5_a_leave_waits_so_long_for_a_silent_peer() {
+fn a_leave_waits_so_long_for_a_silent_peer() {
     let runtime = Arc::<FakeRuntime>::default();
     let rpc = rpc::Config { hello_timeout: Duration::from_mins(1), ..rpc::Config::default() };
     let listen: SocketAddr = "10.0.0.1:1".parse().expect("an address");

@@ -149,8 +149,9 @@ pub(super) fn says(data: &Result<Vec<u8>, (Option<String>, Option<String>)>) -> 
     }
 }
 
+/// §5.14.1.
 #[test]
-fn s5_14_1_members_of_one_authority_let_each_other_in_by_name() {
+fn members_of_one_authority_let_each_other_in_by_name() {
     let authority = Authority::new("one");
     authority.issue_to(1);
     authority.issue_to(2);
@@ -165,8 +166,9 @@ fn s5_14_1_members_of_one_authority_let_each_other_in_by_name() {
     assert!(!near.may_be(NodeId::new(3)));
 }
 
+/// §5.14.2.
 #[test]
-fn s5_14_2_who_is_not_let_in() {
+fn who_is_not_let_in() {
     let authority = Authority::new("one");
     let stranger = Authority::new("two");
     for id in 1..=3 {
@@ -202,8 +204,9 @@ fn is_revoked(careful: &Security, other: &Security) -> bool {
     said != "let in"
 }
 
+/// §5.14.2.
 #[test]
-fn s5_14_2_every_list_of_an_issuer_counts() {
+fn every_list_of_an_issuer_counts() {
     let authority = Authority::new("one");
     (1..=4).for_each(|id| authority.issue_to(id));
     let old = authority.list(&[3], 2_001);
@@ -219,9 +222,9 @@ fn s5_14_2_every_list_of_an_issuer_counts() {
     }
 }
 
-/// A new root certificate often has the same name as the root that it replaces.
+/// §5.14.2. A new root certificate often has the same name as the root that it replaces.
 #[test]
-fn s5_14_2_roots_of_one_name_have_lists_of_their_own() {
+fn roots_of_one_name_have_lists_of_their_own() {
     let old = Authority::new("one");
     let new = Authority::new("one");
     let read = |of: &Authority| fs::read_to_string(of.path("roots.pem")).expect("read");
@@ -240,9 +243,9 @@ fn s5_14_2_roots_of_one_name_have_lists_of_their_own() {
     assert!(send(&mut connect(&new.security(2), &old.careful(1)), b"hello").is_err());
 }
 
-/// In a rollover, the old root signs a certificate for the new key, under the same name.
+/// §5.14.2. In a rollover, the old root signs a certificate for the new key, under the same name.
 #[test]
-fn s5_14_2_each_key_of_a_rollover_has_its_own_list() {
+fn each_key_of_a_rollover_has_its_own_list() {
     const ROLLOVER: u64 = 7;
     let old = Authority::new("one");
     let new = Authority::new("one");
@@ -290,9 +293,10 @@ fn s5_14_2_each_key_of_a_rollover_has_its_own_list() {
     }
 }
 
-/// The refused end learns the reason and counts it, even if its part of the handshake was complete.
+/// §5.14.2. The refused end learns the reason and counts it, even if its part of the handshake was
+/// complete.
 #[test]
-fn s5_14_2_both_ends_name_the_reason() {
+fn both_ends_name_the_reason() {
     let authority = Authority::new("one");
     let stranger = Authority::new("two");
     for id in 1..=3 {
@@ -312,9 +316,9 @@ fn s5_14_2_both_ends_name_the_reason() {
     assert_eq!(careful.handshakes_refused(), 2);
 }
 
-/// A node reports the same reason at its start that a peer would give in a handshake.
+/// §5.14.4. A node reports the same reason at its start that a peer would give in a handshake.
 #[test]
-fn s5_14_4_a_certificate_that_cannot_be_used_is_refused_at_the_start() {
+fn a_certificate_that_cannot_be_used_is_refused_at_the_start() {
     let authority = Authority::new("one");
     authority.issue_to(1);
     authority.issue_to(2);
@@ -355,8 +359,9 @@ fn s5_14_4_a_certificate_that_cannot_be_used_is_refused_at_the_start() {
     assert_matches!(started, Err(Fault::Certificates(CertificateFault::NoSecret)));
 }
 
+/// §5.14.4.
 #[test]
-fn s5_14_4_files_are_read_again_and_what_is_not_good_changes_nothing() {
+fn files_are_read_again_and_what_is_not_good_changes_nothing() {
     let authority = Authority::new("one");
     authority.issue_to(1);
     authority.issue_to(2);
@@ -383,9 +388,10 @@ fn s5_14_4_files_are_read_again_and_what_is_not_good_changes_nothing() {
     assert_matches!(security(1).reload_certificates(), Ok(false), "it has none");
 }
 
-/// The ClientHello shows whether the dialler uses a certificate, even if it arrives in pieces.
+/// §5.14.5. The ClientHello shows whether the dialler uses a certificate, even if it arrives in
+/// pieces.
 #[test]
-fn s5_14_5_a_transitional_node_takes_certificates_and_secrets_until_certificates_are_required() {
+fn a_transitional_node_takes_certificates_and_secrets_until_certificates_are_required() {
     let authority = Authority::new("one");
     authority.issue_to(1);
     authority.issue_to(2);
@@ -435,10 +441,10 @@ fn a_stranger_that_does_not_encrypt_is_counted_where_certificates_are_transition
     assert_eq!(one.handshakes_refused(), 1);
 }
 
-/// A member's metadata decides how it is dialled. An unknown peer is dialled with the secret after
-/// it has refused the certificate.
+/// §5.14.6. A member's metadata decides how it is dialled. An unknown peer is dialled with the
+/// secret after it has refused the certificate.
 #[test]
-fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
+fn who_has_no_certificate_is_dialled_with_the_secret() {
     let authority = Authority::new("one");
     authority.issue_to(1);
     let runtime = Arc::new(FakeRuntime::default());
@@ -488,8 +494,9 @@ fn s5_14_6_who_has_no_certificate_is_dialled_with_the_secret() {
     assert!(dials(Some(NodeId::new(2))).is_err(), "who has had one is not believed without");
 }
 
+/// §5.14.8.
 #[test]
-fn s5_14_8_a_peer_is_not_trusted_once_its_certificate_expires() {
+fn a_peer_is_not_trusted_once_its_certificate_expires() {
     let year = std::time::Duration::from_hours(365 * 24);
     let authority = Authority::new("one");
     authority.issue_to(1);

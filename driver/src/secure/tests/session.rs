@@ -34,8 +34,9 @@ fn meet(dialer: &Tls, acceptor: &Tls) -> [Session; 2] {
     ends
 }
 
+/// §5.13.2.
 #[test]
-fn s5_13_2_a_common_secret_lets_in_and_another_is_refused_at_both_ends() {
+fn a_common_secret_lets_in_and_another_is_refused_at_both_ends() {
     for mut end in meet(&tls(1, &[2]), &tls(2, &[])) {
         assert_eq!((end.is_handshaking(), end.poll_refusal()), (false, None));
         assert!(end.may_be(NodeId::new(7)));
@@ -47,8 +48,9 @@ fn s5_13_2_a_common_secret_lets_in_and_another_is_refused_at_both_ends() {
     }
 }
 
+/// §5.14.
 #[test]
-fn s5_14_a_certificate_binds_the_peer_to_its_id() {
+fn a_certificate_binds_the_peer_to_its_id() {
     let authority = Authority::new("ours");
     let tls = |id: u64, name| {
         authority.issue_to(id);
@@ -100,8 +102,9 @@ fn a_whole_transmit_is_one_write_and_four_records_are_one_read() {
     assert_eq!(from.write(&more).expect("taken"), len, "it holds no more than that");
 }
 
+/// §5.13.
 #[test]
-fn s5_13_records_before_a_damaged_one_arrive_and_then_the_error() {
+fn records_before_a_damaged_one_arrive_and_then_the_error() {
     let [mut from, mut to] = meet(&tls(1, &[]), &tls(1, &[]));
     let mut wire = encrypted(&mut from, &vec![9; 64 << 10]);
     wire[40_000] ^= 1;
@@ -110,8 +113,9 @@ fn s5_13_records_before_a_damaged_one_arrive_and_then_the_error() {
     assert_eq!((end, to.poll_refusal()), (ErrorKind::InvalidData, None));
 }
 
+/// §5.13.4.
 #[test]
-fn s5_13_4_a_close_before_the_handshake_follows_what_was_written() {
+fn a_close_before_the_handshake_follows_what_was_written() {
     let tls = tls(1, &[]);
     let mut ends = [tls.dial().expect("random bytes"), tls.accept()];
     ends[0].write(&[IoSlice::new(b"hello")]).expect("taken");

@@ -29,8 +29,9 @@ fn said(stream: &mut dyn Stream, wanted: usize) -> Vec<u8> {
     said
 }
 
+/// §2.10.3.
 #[test]
-fn s2_10_3_who_dials_may_encrypt_or_not() {
+fn who_dials_may_encrypt_or_not() {
     let one = transitional(1);
     let (near, far) = pipe();
     let mut accepted = one.accept(Box::new(near));
@@ -52,8 +53,9 @@ fn s2_10_3_who_dials_may_encrypt_or_not() {
     assert!(send(&mut ends, b"in secret").is_err());
 }
 
+/// §2.10.3.
 #[test]
-fn s2_10_3_a_connection_that_ends_before_its_first_byte_is_no_connection() {
+fn a_connection_that_ends_before_its_first_byte_is_no_connection() {
     let one = transitional(1);
     let (near, far) = pipe();
     let mut accepted = one.accept(Box::new(near));
@@ -69,9 +71,9 @@ fn member(id: u64, epoch: u64, metadata: Metadata) -> Member {
     member
 }
 
-/// A member's metadata decides whether dials to it are encrypted.
+/// §2.10.4. A member's metadata decides whether dials to it are encrypted.
 #[test]
-fn s2_10_4_a_dial_is_encrypted_unless_the_peer_does_not() {
+fn a_dial_is_encrypted_unless_the_peer_does_not() {
     let plain = Metadata::new();
     let sealed = security(1).own(&Metadata::new()).expect("fits");
     let other = security(2).own(&Metadata::new()).expect("fits");
@@ -84,9 +86,10 @@ fn s2_10_4_a_dial_is_encrypted_unless_the_peer_does_not() {
     }
 }
 
-/// If an unknown peer answers with a plain hello instead of TLS, it is dialled again unencrypted.
+/// §2.10.4. If an unknown peer answers with a plain hello instead of TLS, it is dialled again
+/// unencrypted.
 #[test]
-fn s2_10_4_a_stranger_is_dialled_with_tls_first() {
+fn a_stranger_is_dialled_with_tls_first() {
     let runtime = Arc::new(FakeRuntime::default());
     let one = started(&runtime, "demo", 1, Wanted { mode: Mode::Transitional, ..with_secret(1) });
     let one = Arc::new(one.expect("it can be set up"));
@@ -106,8 +109,9 @@ fn s2_10_4_a_stranger_is_dialled_with_tls_first() {
     assert_eq!((one.connections_plain(), one.handshakes_refused()), (1, 0));
 }
 
+/// §2.10.1.
 #[test]
-fn s2_10_1_a_node_names_its_key_and_another_key_after_a_change() {
+fn a_node_names_its_key_and_another_key_after_a_change() {
     let one = security(1);
     let said = Metadata::new().with("dc", "west").expect("fits");
     let first = one.own(&said).expect("fits");

@@ -139,11 +139,11 @@ async fn a_host_that_vanishes_is_found_dead_and_welcome_when_it_is_back() {
     all_reach_all(&mut cluster).await;
 }
 
-/// The old TCP connection never recovers, so the agents must replace it. The time for that is only
-/// printed, because a test in the simulator checks it.
+/// §5.8.3. The old TCP connection never recovers, so the agents must replace it. The time for that
+/// is only printed, because a test in the simulator checks it.
 #[tokio::test]
 #[ignore = "slow"]
-async fn s5_8_3_a_new_connection_takes_over_after_seven_seconds_of_loss() {
+async fn a_new_connection_takes_over_after_seven_seconds_of_loss() {
     let Some(network) = Network::of(2) else { return };
     let mut cluster = Cluster::empty();
     for at in [1, 2] {

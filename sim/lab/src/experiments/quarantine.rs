@@ -254,7 +254,7 @@ mod tests {
     /// may have been an outage.
     #[test]
     #[ignore = "slow"]
-    fn s4_16_members_with_bad_links_go_out_and_stay_out() {
+    fn members_with_bad_links_go_out_and_stay_out() {
         for (name, link) in LINKS {
             let report = measure(&Config::lan(), (12, 1), link, SPAN, 1);
             let is_out = report.out.len() == 1 && report.out[0] <= Duration::from_secs(15);
@@ -267,7 +267,7 @@ mod tests {
     /// §4.16.1, §4.16.2: a member is not quarantined if its links are no worse than the others'.
     #[test]
     #[ignore = "slow"]
-    fn s4_16_1_trouble_that_all_have_puts_nobody_out() {
+    fn trouble_that_all_have_puts_nobody_out() {
         for (seed, members) in (1..).zip([3, 5]) {
             for (name, trouble) in TROUBLES {
                 let out = wronged(&Config::lan(), members, trouble, SPAN, seed);

@@ -72,8 +72,9 @@ fn twin_displaces_paused(age: u64, reporter: usize) -> bool {
     net.run_until(secs(20), |net| home_of_2(net, 0) == addr(44))
 }
 
+/// §4.9.2.
 #[test]
-fn s4_9_2_only_a_members_report_ends_the_wait_for_a_run_that_never_answered() {
+fn only_a_members_report_ends_the_wait_for_a_run_that_never_answered() {
     assert!(twin_displaces_paused(0, 1));
     assert!(!twin_displaces_paused(0, 4), "the twin's own report does not count");
     assert!(!twin_displaces_paused(15, 1), "node 2 has answered a probe");

@@ -29,10 +29,10 @@ fn is_hit(forgery: Forgery, by: usize, certified: Certified) -> bool {
     is_gone || net.hosts[2].machine.local().epoch != before || !net.is_converged()
 }
 
-/// Claims that end a run or put another one in its place, in the name of another member and in the
-/// name of node 2 itself.
+/// §4.9.12. Claims that end a run or put another one in its place, in the name of another member
+/// and in the name of node 2 itself.
 #[test]
-fn s4_9_12_a_datagram_ends_no_run_where_members_have_certificates() {
+fn a_datagram_ends_no_run_where_members_have_certificates() {
     use State::{Dead, Left, Suspect};
     // No node has this address, so the claimed run does not answer.
     let elsewhere = Some(addr(66));
@@ -53,10 +53,10 @@ fn s4_9_12_a_datagram_ends_no_run_where_members_have_certificates() {
     }
 }
 
-/// A member's announcement of its own quarantine applies at once (§4.16), so it must be
+/// §4.9.12. A member's announcement of its own quarantine applies at once (§4.16), so it must be
 /// authenticated.
 #[test]
-fn s4_9_12_a_datagram_puts_nobody_into_quarantine_where_members_have_certificates() {
+fn a_datagram_puts_nobody_into_quarantine_where_members_have_certificates() {
     for (certified, is_believed) in [(Certified::Nobody, true), (Certified::All, false)] {
         let mut net = Net::converged(72, Config::lan(), 4);
         net.set_certified(certified);
@@ -69,10 +69,11 @@ fn s4_9_12_a_datagram_puts_nobody_into_quarantine_where_members_have_certificate
     }
 }
 
-/// Real changes still spread quickly. A leaver is not declared dead, and a member that restarts,
-/// moves or is evicted is not suspected. Some members may still lack a certificate (§5.14.5).
+/// §4.9.12. Real changes still spread quickly. A leaver is not declared dead, and a member that
+/// restarts, moves or is evicted is not suspected. Some members may still lack a certificate
+/// (§5.14.5).
 #[test]
-fn s4_9_12_what_ends_a_run_is_sent_over_connections() {
+fn what_ends_a_run_is_sent_over_connections() {
     for seed in 0..6 {
         let certified = if seed % 2 == 0 { Certified::All } else { Certified::Partly };
         let mut net = Net::new(seed, Config::lan());
@@ -120,9 +121,10 @@ fn s4_9_12_what_ends_a_run_is_sent_over_connections() {
     }
 }
 
-/// A datagram that claims a new address for a member does not even start a check of that address.
+/// §4.9.12. A datagram that claims a new address for a member does not even start a check of that
+/// address.
 #[test]
-fn s4_9_12_a_datagram_moves_nobody() {
+fn a_datagram_moves_nobody() {
     for (certified, asked) in [(Certified::Nobody, 1), (Certified::All, 0)] {
         let mut net = Net::converged(73, Config::lan(), 4);
         net.run_for(secs(5));

@@ -334,8 +334,9 @@ fn death(net: &Net, observer: usize, subject: usize) -> Option<Death> {
     })
 }
 
+/// §4.14.
 #[test]
-fn s4_14_a_silent_death_names_those_who_accused() {
+fn a_silent_death_names_those_who_accused() {
     let mut net = Net::converged(1, Config::lan(), 6);
     net.crash(5);
     assert!(net.run_until(secs(60), Net::is_converged));
@@ -350,8 +351,9 @@ fn s4_14_a_silent_death_names_those_who_accused() {
     }
 }
 
+/// §4.14.
 #[test]
-fn s4_14_a_run_that_is_replaced_ends_before_the_next_joins() {
+fn a_run_that_is_replaced_ends_before_the_next_joins() {
     let mut net = Net::converged(2, Config::lan(), 4);
     let old = net.hosts[2].machine.local().epoch;
     net.crash(2);
@@ -369,9 +371,10 @@ fn s4_14_a_run_that_is_replaced_ends_before_the_next_joins() {
     assert_eq!(death(&net, 1, 2), Some(Death::new(Cause::Superseded, [])));
 }
 
-/// A gossiped death first starts a suspicion. When that expires, the original cause is recorded.
+/// §4.14. A gossiped death first starts a suspicion. When that expires, the original cause is
+/// recorded.
 #[test]
-fn s4_14_a_second_hand_death_keeps_its_cause() {
+fn a_second_hand_death_keeps_its_cause() {
     let mut net = Net::converged(3, Config::lan(), 3);
     let subject = net.hosts[2].machine.local();
     let evicted = Death::new(Cause::Evicted, [id(1)]);

@@ -309,7 +309,7 @@ fn a_claim_about_the_living_has_no_age() {
 /// §4.1.1: forged members cannot keep real ones out of a full table. A member that has answered a
 /// ping is never displaced.
 #[test]
-fn s4_1_1_in_a_full_table_who_answers_takes_the_place_of_who_never_has() {
+fn in_a_full_table_who_answers_takes_the_place_of_who_never_has() {
     let alive = (3, 0, State::Alive, true);
     let mut bench = Bench::new();
     let last = MEMBERS_MAX as u64;
@@ -335,8 +335,9 @@ fn s4_1_1_in_a_full_table_who_answers_takes_the_place_of_who_never_has() {
     assert_eq!((refused.outcome, refused.ended), (ClaimOutcome::Refused, None));
 }
 
+/// §4.14.
 #[test]
-fn s4_14_the_tombstone_of_an_unknown_member_keeps_its_cause() {
+fn the_tombstone_of_an_unknown_member_keeps_its_cause() {
     let mut bench = Bench::new();
     let dead = Update { cause: Some(Cause::Refused), ..claim(SUBJECT, (3, 1, State::Dead, true)) };
     bench.hear(&dead, Via::Transfer);

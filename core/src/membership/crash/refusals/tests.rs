@@ -364,7 +364,7 @@ fn no_order_of_events_leaves_a_deadline_behind() {
 
 /// §4.15.8: what was reported is remembered, for a bounded number of runs.
 #[test]
-fn s4_15_8_reports_are_remembered_for_so_many_runs_alone() {
+fn reports_are_remembered_for_so_many_runs_alone() {
     let mut machine = Refusals::default();
     let now = Instant::ZERO;
     for id in 0..200 {
@@ -374,15 +374,17 @@ fn s4_15_8_reports_are_remembered_for_so_many_runs_alone() {
     }
 }
 
+/// §4.15.8.
 #[test]
-fn s4_15_8_a_member_that_stays_unreachable_is_reported_again() {
+fn a_member_that_stays_unreachable_is_reported_again() {
     let mut machine = Refusals::default();
     let is_news =
         |halves: u32| machine.is_news(Instant::ZERO + UNREACHABLE_QUIET / 2 * halves, SUBJECT);
     assert_eq!([0, 1, 2].map(is_news), [true, false, true]);
 }
 
+/// §4.15.3.
 #[test]
-fn s4_15_3_a_vote_for_life_opens_no_case() {
+fn a_vote_for_life_opens_no_case() {
     assert_eq!(Bench::new().voted(2, Vote::Alive).said, []);
 }

@@ -93,9 +93,10 @@ fn sorted_neighbours(table: &Table) -> Neighbours {
     found
 }
 
+/// §4.15.1.
 #[test]
 #[ignore = "slow"]
-fn s4_15_1_the_walk_finds_whom_a_sorted_ring_shows() {
+fn the_walk_finds_whom_a_sorted_ring_shows() {
     for seed in 0..300 {
         let table = drawn(&mut Rng::new(seed));
         assert_eq!(Neighbours::of(&table), sorted_neighbours(&table), "seed {seed}");

@@ -39,8 +39,9 @@ fn has_declared_death(net: &Net, host: usize, subjects: &[usize]) -> bool {
     subjects.iter().any(|&subject| net.emitted(host, subject).contains(&"died"))
 }
 
+/// §4.15.10.
 #[test]
-fn s4_15_10_several_killed_processes_are_known_within_two_seconds() {
+fn several_killed_processes_are_known_within_two_seconds() {
     for (seed, (count, left)) in (0..).zip([(3, 1), (5, 3), (5, 2), (5, 1), (7, 1), (17, 1)]) {
         let mut net = settled(seed, Config::lan(), count);
         (left..count).for_each(|host| net.kill(host));
@@ -54,9 +55,10 @@ fn s4_15_10_several_killed_processes_are_known_within_two_seconds() {
     }
 }
 
+/// §4.15.10.
 #[test]
 #[ignore = "slow"]
-fn s4_15_10_a_third_of_a_large_cluster_is_known_within_two_seconds() {
+fn a_third_of_a_large_cluster_is_known_within_two_seconds() {
     for seed in 0..3 {
         let mut net = settled(seed, Config::lan(), 100);
         net.checks_folds = false;
@@ -65,10 +67,11 @@ fn s4_15_10_a_third_of_a_large_cluster_is_known_within_two_seconds() {
     }
 }
 
-/// A survivor that observed none of the killed members depends on the verdicts of the others.
+/// §4.15.10. A survivor that observed none of the killed members depends on the verdicts of the
+/// others.
 #[test]
 #[ignore = "slow"]
-fn s4_15_10_verdicts_reach_every_survivor_when_gossip_does_not() {
+fn verdicts_reach_every_survivor_when_gossip_does_not() {
     for seed in 0..40 {
         let mut net = settled(seed, Config { retransmit_mult: 1, ..Config::lan() }, 16);
         let mut rng = Rng::new(seed);
@@ -79,11 +82,11 @@ fn s4_15_10_verdicts_reach_every_survivor_when_gossip_does_not() {
     }
 }
 
-/// The members of a large data centre observe each other, and also the members of a small data
-/// centre. So a member can be killed with all its observers, while each of those observers still
-/// has live observers that detect its death.
+/// §4.15.10. The members of a large data centre observe each other, and also the members of a small
+/// data centre. So a member can be killed with all its observers, while each of those observers
+/// still has live observers that detect its death.
 #[test]
-fn s4_15_10_a_member_that_is_killed_with_all_its_observers_is_known_within_two_seconds() {
+fn a_member_that_is_killed_with_all_its_observers_is_known_within_two_seconds() {
     for [one, other] in [[1, 3], [1, 4], [1, 5], [3, 4], [3, 5], [4, 5]] {
         let mut net = Net::new(1, Config::lan());
         net.centers = [1, 3, 5].map(|host| (host, "us")).into();
@@ -98,9 +101,9 @@ fn s4_15_10_a_member_that_is_killed_with_all_its_observers_is_known_within_two_s
     }
 }
 
-/// Processes with unread input reset their connections, as a firewall does.
+/// §4.15.10. Processes with unread input reset their connections, as a firewall does.
 #[test]
-fn s4_15_10_resets_count_only_if_another_member_answers() {
+fn resets_count_only_if_another_member_answers() {
     for (left, known_after) in [(2, millis(0)..secs(2)), (1, secs(8)..secs(11))] {
         let mut net = settled(1, Config::lan(), 5);
         for host in left..5 {
@@ -116,8 +119,9 @@ fn s4_15_10_resets_count_only_if_another_member_answers() {
     }
 }
 
+/// §4.15.10.
 #[test]
-fn s4_15_10_members_on_one_host_do_not_vouch_for_its_firewall() {
+fn members_on_one_host_do_not_vouch_for_its_firewall() {
     let mut net = Net::new(1, Config::lan());
     for host in 0..7 {
         let at = if host == 1 { SocketAddr::new(addr(0).ip(), 7_001) } else { addr(host) };
@@ -130,8 +134,9 @@ fn s4_15_10_members_on_one_host_do_not_vouch_for_its_firewall() {
     assert!(!has_declared_death(&net, 0, &outside) && !has_declared_death(&net, 1, &outside));
 }
 
+/// §4.15.10.
 #[test]
-fn s4_15_10_an_earlier_kill_does_not_vouch_for_a_firewall() {
+fn an_earlier_kill_does_not_vouch_for_a_firewall() {
     let mut net = settled(1, Config::lan(), 5);
     net.kill(4);
     net.run_for(secs(1));
@@ -140,8 +145,9 @@ fn s4_15_10_an_earlier_kill_does_not_vouch_for_a_firewall() {
     assert!(!has_declared_death(&net, 0, &[1, 2, 3]));
 }
 
+/// §4.15.10.
 #[test]
-fn s4_15_10_members_on_one_host_vouch_for_each_other() {
+fn members_on_one_host_vouch_for_each_other() {
     let mut net = Net::new(1, Config::lan());
     for (host, port) in (0..3).zip(addr(0).port()..) {
         let at = SocketAddr::new(addr(0).ip(), port);
@@ -152,8 +158,9 @@ fn s4_15_10_members_on_one_host_vouch_for_each_other() {
     assert!(net.run_until(secs(2), |net| are_known_dead(net, 1..3)));
 }
 
+/// §4.15.10.
 #[test]
-fn s4_15_10_a_member_that_was_suspected_before_the_search_is_examined_too() {
+fn a_member_that_was_suspected_before_the_search_is_examined_too() {
     let mut net = settled(1, Config::lan(), 3);
     net.stall(2, secs(60));
     assert!(net.run_until(secs(3), |net| net.emitted(0, 2).contains(&"suspected")));
@@ -161,9 +168,9 @@ fn s4_15_10_a_member_that_was_suspected_before_the_search_is_examined_too() {
     assert!(net.run_until(secs(2), |net| are_known_dead(net, 1..3)));
 }
 
-/// This firewall resets no connection, so it starts no new search.
+/// §4.15.10. This firewall resets no connection, so it starts no new search.
 #[test]
-fn s4_15_10_a_finished_search_does_not_vouch_for_a_firewall() {
+fn a_finished_search_does_not_vouch_for_a_firewall() {
     let mut net = settled(1, Config::lan(), 7);
     (3..7).for_each(|host| net.kill(host));
     net.run_for(secs(10));
@@ -173,8 +180,9 @@ fn s4_15_10_a_finished_search_does_not_vouch_for_a_firewall() {
     assert!(!has_declared_death(&net, 0, &[1, 2]));
 }
 
+/// §4.15.10.
 #[test]
-fn s4_15_10_an_answer_from_before_a_pause_does_not_vouch_for_a_firewall() {
+fn an_answer_from_before_a_pause_does_not_vouch_for_a_firewall() {
     let mut net = settled(1, Config::lan(), 5);
     net.stall(2, secs(3));
     assert!(net.run_until(secs(3), |net| net.emitted(0, 2).contains(&"suspected")));
@@ -187,8 +195,9 @@ fn s4_15_10_an_answer_from_before_a_pause_does_not_vouch_for_a_firewall() {
     assert!(!has_declared_death(&net, 0, &[1, 2]));
 }
 
+/// §4.15.6.
 #[test]
-fn s4_15_6_an_examination_begins_again_after_one_pause_but_not_after_two() {
+fn an_examination_begins_again_after_one_pause_but_not_after_two() {
     for pauses in [1, 2] {
         let mut net = settled(1, Config::lan(), 3);
         net.kill(2);
@@ -202,8 +211,9 @@ fn s4_15_6_an_examination_begins_again_after_one_pause_but_not_after_two() {
     }
 }
 
+/// §4.15.6.
 #[test]
-fn s4_15_6_a_close_that_is_read_after_a_pause_does_not_vouch_for_a_firewall() {
+fn a_close_that_is_read_after_a_pause_does_not_vouch_for_a_firewall() {
     let mut net = settled(1, Config::lan(), 5);
     raise_firewall(&mut net, &[0], &[1, 2, 3, 4]);
     net.run_for(millis(10));
@@ -215,8 +225,9 @@ fn s4_15_6_a_close_that_is_read_after_a_pause_does_not_vouch_for_a_firewall() {
     assert!(!has_declared_death(&net, 0, &[1, 2, 3]));
 }
 
+/// §4.15.10.
 #[test]
-fn s4_15_10_an_ack_from_an_unverified_address_does_not_vouch_for_a_firewall() {
+fn an_ack_from_an_unverified_address_does_not_vouch_for_a_firewall() {
     let mut net = settled(1, Config::lan(), 3);
     raise_firewall(&mut net, &[0], &[1, 2]);
     net.run_for(millis(300));
@@ -227,9 +238,10 @@ fn s4_15_10_an_ack_from_an_unverified_address_does_not_vouch_for_a_firewall() {
     assert!(!has_declared_death(&net, 0, &[1, 2]));
 }
 
-/// The firewall rejects the member for all but one node, and a real kill starts the search.
+/// §4.15.10. The firewall rejects the member for all but one node, and a real kill starts the
+/// search.
 #[test]
-fn s4_15_10_a_suspect_that_one_member_reaches_refutes_in_time() {
+fn a_suspect_that_one_member_reaches_refutes_in_time() {
     for seed in 0..10 {
         let mut net = settled(seed, Config::lan(), 7);
         for host in 0..3 {
@@ -244,9 +256,10 @@ fn s4_15_10_a_suspect_that_one_member_reaches_refutes_in_time() {
     }
 }
 
+/// §4.15.10.
 #[test]
 #[ignore = "slow"]
-fn s4_15_10_after_a_firewall_of_any_length_no_side_loses_its_own_members() {
+fn after_a_firewall_of_any_length_no_side_loses_its_own_members() {
     for seed in 0..400 {
         let mut rng = Rng::new(seed);
         let count = 3 + rng.index(5);
@@ -274,8 +287,9 @@ fn s4_15_10_after_a_firewall_of_any_length_no_side_loses_its_own_members() {
     }
 }
 
+/// §4.15.5.
 #[test]
-fn s4_15_5_a_rumour_over_a_connection_omits_the_refusal() {
+fn a_rumour_over_a_connection_omits_the_refusal() {
     let mut net = settled(1, Config::lan(), 3);
     net.kill(1);
     net.kill(2);

@@ -10,9 +10,10 @@ fn is_cut_off(net: &Net) -> bool {
     net.hosts[0].machine.is_cut_off()
 }
 
+/// §4.17.
 #[test]
 #[ignore = "slow"]
-fn s4_17_a_node_knows_within_twice_the_forgiven_pause_that_it_is_cut_off() {
+fn a_node_knows_within_twice_the_forgiven_pause_that_it_is_cut_off() {
     for config in [Config::local(), Config::fast(), Config::lan(), Config::wan()] {
         for (count, sends, hears) in [(2, false, false), (5, true, false), (12, false, true)] {
             let mut net = Net::converged(1, config.clone(), count);
@@ -29,9 +30,10 @@ fn s4_17_a_node_knows_within_twice_the_forgiven_pause_that_it_is_cut_off() {
     }
 }
 
+/// §4.17.
 #[test]
 #[ignore = "slow"]
-fn s4_17_a_node_that_some_member_answers_is_not_cut_off() {
+fn a_node_that_some_member_answers_is_not_cut_off() {
     type Story = fn(&mut Net);
     let stories: [(&str, Story); 6] = [
         ("its own pause", |net| net.stall(0, secs(60))),
@@ -59,8 +61,9 @@ fn s4_17_a_node_that_some_member_answers_is_not_cut_off() {
     }
 }
 
+/// §4.17.
 #[test]
-fn s4_17_the_last_node_stays_cut_off_unless_the_hosts_of_the_others_refuse() {
+fn the_last_node_stays_cut_off_unless_the_hosts_of_the_others_refuse() {
     for is_silent in [false, true] {
         let mut net = Net::converged(4, Config::lan(), 3);
         net.run_for(secs(5));
@@ -77,10 +80,10 @@ fn s4_17_the_last_node_stays_cut_off_unless_the_hosts_of_the_others_refuse() {
     }
 }
 
-/// The node would accept its eviction only over a connection, and a revoked certificate allows
-/// none.
+/// §4.17. The node would accept its eviction only over a connection, and a revoked certificate
+/// allows none.
 #[test]
-fn s4_17_an_evicted_run_that_has_only_datagrams_is_cut_off() {
+fn an_evicted_run_that_has_only_datagrams_is_cut_off() {
     let mut net = Net::converged(3, Config::lan(), 3);
     net.set_certified(Certified::All);
     net.without_streams.insert(0);
@@ -89,8 +92,9 @@ fn s4_17_an_evicted_run_that_has_only_datagrams_is_cut_off() {
     assert!(!net.hosts[0].machine.is_evicted());
 }
 
+/// §4.9.1.
 #[test]
-fn s4_9_1_nodes_that_restart_with_each_others_address_are_let_in_at_once() {
+fn nodes_that_restart_with_each_others_address_are_let_in_at_once() {
     let without_refusals = Config { refusals: false, ..Config::lan() };
     for (seed, config) in (0..8).zip([Config::lan(), without_refusals].into_iter().cycle()) {
         let mut net = Net::converged(seed, config, 6);

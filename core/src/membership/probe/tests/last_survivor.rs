@@ -19,8 +19,9 @@ fn vanish(net: &mut Net, host: usize) {
     net.crash(host);
 }
 
+/// §4.18.5.
 #[test]
-fn s4_18_5_the_last_survivor_knows_within_eleven_seconds_of_the_last_death() {
+fn the_last_survivor_knows_within_eleven_seconds_of_the_last_death() {
     for (seed, count) in (0..).zip([3, 5, 7, 17]) {
         for gap in [0, 700] {
             let mut net = settled(seed, count);
@@ -36,8 +37,9 @@ fn s4_18_5_the_last_survivor_knows_within_eleven_seconds_of_the_last_death() {
     }
 }
 
+/// §4.20.
 #[test]
-fn s4_20_the_last_survivor_of_a_larger_cluster_needs_minutes() {
+fn the_last_survivor_of_a_larger_cluster_needs_minutes() {
     for (count, time_max) in [(18, secs(60)), (30, secs(180))] {
         let mut net = settled(0, count);
         (1..count).for_each(|host| vanish(&mut net, host));
@@ -47,8 +49,9 @@ fn s4_20_the_last_survivor_of_a_larger_cluster_needs_minutes() {
     }
 }
 
+/// §4.18.5.
 #[test]
-fn s4_18_5_replacements_at_new_addresses_are_admitted_within_twelve_seconds() {
+fn replacements_at_new_addresses_are_admitted_within_twelve_seconds() {
     for seed in 0..5 {
         let mut net = settled(seed, 3);
         for host in [1, 2] {
@@ -74,9 +77,10 @@ fn disturb(net: &mut Net, rng: &mut Rng, lasts: u64) -> Vec<usize> {
     if kind == 1 { Vec::new() } else { others }
 }
 
+/// §4.18.5.
 #[test]
 #[ignore = "slow"]
-fn s4_18_5_a_cut_or_pause_of_up_to_seven_and_a_half_seconds_kills_nobody() {
+fn a_cut_or_pause_of_up_to_seven_and_a_half_seconds_kills_nobody() {
     for seed in 0..300 {
         let mut rng = Rng::new(seed);
         let mut net = settled(seed, 3 + rng.index(5));
@@ -87,9 +91,10 @@ fn s4_18_5_a_cut_or_pause_of_up_to_seven_and_a_half_seconds_kills_nobody() {
     }
 }
 
+/// §4.18.5.
 #[test]
 #[ignore = "slow"]
-fn s4_18_5_after_an_emptied_view_no_connected_member_declares_another_dead() {
+fn after_an_emptied_view_no_connected_member_declares_another_dead() {
     for seed in 0..300 {
         let mut rng = Rng::new(seed);
         let mut net = settled(seed, 3 + rng.index(5));
@@ -104,8 +109,9 @@ fn s4_18_5_after_an_emptied_view_no_connected_member_declares_another_dead() {
     }
 }
 
+/// §4.18.5.
 #[test]
-fn s4_18_5_a_node_that_hears_nothing_gossips_only_the_accusations_of_its_probes() {
+fn a_node_that_hears_nothing_gossips_only_the_accusations_of_its_probes() {
     let mut net = settled(1, 12);
     net.cut.extend((1..12).map(|host| (host, 0)));
     net.run_for(secs(5));
@@ -115,8 +121,9 @@ fn s4_18_5_a_node_that_hears_nothing_gossips_only_the_accusations_of_its_probes(
     assert!((2..12).filter(is_gossiped).count() as u64 <= deaf.stats().probes_failed);
 }
 
+/// §4.18.6.
 #[test]
-fn s4_18_6_a_joiner_is_the_witness_that_the_last_survivor_lacked() {
+fn a_joiner_is_the_witness_that_the_last_survivor_lacked() {
     for seed in 0..6 {
         let mut net = settled(seed, 7);
         (1..7).for_each(|host| vanish(&mut net, host));

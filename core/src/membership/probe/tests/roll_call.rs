@@ -15,9 +15,10 @@ fn split(seed: u64, config: Config, count: usize, few: usize) -> Net {
     net
 }
 
+/// §4.18.
 #[test]
 #[ignore = "slow"]
-fn s4_18_each_side_sees_only_itself_within_twice_the_forgiven_pause() {
+fn each_side_sees_only_itself_within_twice_the_forgiven_pause() {
     for config in [Config::local(), Config::lan(), Config::wan()] {
         for (seed, (count, few)) in (0..).zip([(4, 2), (5, 2), (30, 2), (30, 6), (30, 15)]) {
             let mut net = split(seed, config.clone(), count, few);
@@ -30,8 +31,9 @@ fn s4_18_each_side_sees_only_itself_within_twice_the_forgiven_pause() {
     }
 }
 
+/// §4.18.3.
 #[test]
-fn s4_18_3_a_node_without_a_witness_accuses_only_by_its_probes() {
+fn a_node_without_a_witness_accuses_only_by_its_probes() {
     let mut net = split(1, Config::lan(), 30, 1);
     net.run_for(secs(30));
     let machine = &net.hosts[0].machine;
@@ -39,8 +41,9 @@ fn s4_18_3_a_node_without_a_witness_accuses_only_by_its_probes() {
     assert!(machine.is_cut_off() && machine.live_count() == 29);
 }
 
+/// §4.18.3.
 #[test]
-fn s4_18_3_a_member_that_the_witness_reaches_is_not_accused() {
+fn a_member_that_the_witness_reaches_is_not_accused() {
     let mut net = split(2, Config::lan(), 20, 3);
     net.cut.retain(|&(from, to)| from == 0 || to == 0);
     assert!(net.run_until(secs(10), |net| net.hosts[0].machine.roll_call.calls_everybody()));
@@ -49,9 +52,10 @@ fn s4_18_3_a_member_that_the_witness_reaches_is_not_accused() {
     assert!(suspected as u64 <= net.hosts[0].machine.stats().probes_failed, "{suspected}");
 }
 
+/// §4.18.4.
 #[test]
 #[ignore = "slow"]
-fn s4_18_4_a_split_that_ends_within_the_forgiven_pause_kills_nobody() {
+fn a_split_that_ends_within_the_forgiven_pause_kills_nobody() {
     for (seed, lasts) in (0..).zip([3_000, 5_000, 6_500, 7_500]) {
         let mut net = split(seed, Config::lan(), 40, 3);
         net.run_for(millis(lasts));
@@ -61,9 +65,10 @@ fn s4_18_4_a_split_that_ends_within_the_forgiven_pause_kills_nobody() {
     }
 }
 
+/// §4.18.1.
 #[test]
 #[ignore = "slow"]
-fn s4_18_1_one_silent_member_costs_no_roll_call() {
+fn one_silent_member_costs_no_roll_call() {
     let mut net = Net::converged(3, Config::lan(), 60);
     net.checks_folds = false;
     net.run_for(secs(30));
@@ -76,9 +81,10 @@ fn s4_18_1_one_silent_member_costs_no_roll_call() {
     assert!(net.is_converged());
 }
 
+/// §4.18.4.
 #[test]
 #[ignore = "slow"]
-fn s4_18_4_both_survivors_of_a_small_cluster_learn_of_each_confirmed_suspicion() {
+fn both_survivors_of_a_small_cluster_learn_of_each_confirmed_suspicion() {
     let confirmed = |net: &Net, host: usize| {
         let claims = &net.hosts[host].machine.claims;
         let suspicions = claims.table().iter().filter_map(|it| claims.suspicions().get(it.0));
@@ -95,9 +101,10 @@ fn s4_18_4_both_survivors_of_a_small_cluster_learn_of_each_confirmed_suspicion()
     }
 }
 
+/// §4.18.7.
 #[test]
 #[ignore = "slow"]
-fn s4_18_7_a_node_that_joins_during_a_short_split_is_soon_known_and_kills_nobody() {
+fn a_node_that_joins_during_a_short_split_is_soon_known_and_kills_nobody() {
     for seed in (0..200).chain([1_211]) {
         let mut rng = Rng::new(seed);
         let count = 3 + rng.index(5);

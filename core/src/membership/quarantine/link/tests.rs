@@ -24,7 +24,7 @@ fn check(answers: u32) -> LinkCheck {
 
 /// §4.16.1: the conditions under which a node quarantines itself.
 #[test]
-fn s4_16_1_few_answers_are_evidence_if_others_accuse_the_node_and_are_well() {
+fn few_answers_are_evidence_if_others_accuse_the_node_and_are_well() {
     let one_way = Some(Cause::OneWay);
     // Columns: acks, accusers, whether the node still hears others, other accused members, cluster
     // size, verdict.
@@ -57,8 +57,9 @@ fn s4_16_1_few_answers_are_evidence_if_others_accuse_the_node_and_are_well() {
     }
 }
 
+/// §4.16.1.
 #[test]
-fn s4_16_1_only_what_is_heard_in_the_middle_shows_that_the_node_is_not_cut_off() {
+fn only_what_is_heard_in_the_middle_shows_that_the_node_is_not_cut_off() {
     for (sent, expected) in [(20, false), (21, true), (60, true), (61, false), (96, false)] {
         let mut check = LinkCheck::new(at(0), SPAN, WAIT);
         (0..sent).for_each(|_| assert!(check.goes_on(check.due())));
@@ -69,7 +70,7 @@ fn s4_16_1_only_what_is_heard_in_the_middle_shows_that_the_node_is_not_cut_off()
 
 /// §4.16.1: the last pings alone show that the link has become good.
 #[test]
-fn s4_16_1_ten_answers_show_a_good_link() {
+fn ten_answers_show_a_good_link() {
     let mut check = LinkCheck::new(at(0), SPAN, WAIT);
     (0..EVEN).for_each(|_| assert!(check.goes_on(check.due())));
     let ends = check.due();

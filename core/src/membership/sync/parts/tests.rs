@@ -43,8 +43,9 @@ fn named(parts: &Parts) -> Vec<u64> {
     (0..1_200).filter(|&id| parts.has(NodeId::new(id))).collect()
 }
 
+/// §4.7.1.
 #[test]
-fn s4_7_1_a_finer_digest_finds_what_differs_and_little_else() {
+fn a_finer_digest_finds_what_differs_and_little_else() {
     let one = table(1..1_000, &[5, 77, 800]);
     let other = table(1..1_010, &[]);
     let buckets = buckets(&one);
@@ -65,8 +66,9 @@ fn s4_7_1_a_finer_digest_finds_what_differs_and_little_else() {
     assert!(equal.is_empty() && named(&equal).is_empty());
 }
 
+/// §4.7.1.
 #[test]
-fn s4_7_1_a_bucket_that_differs_is_sent_whole_if_none_of_its_parts_seems_to() {
+fn a_bucket_that_differs_is_sent_whole_if_none_of_its_parts_seems_to() {
     let table = table(1..1_000, &[]);
     let finer = finer_digest(&table).expect("the table is large");
     let mut buckets = buckets(&table);
@@ -77,8 +79,9 @@ fn s4_7_1_a_bucket_that_differs_is_sent_whole_if_none_of_its_parts_seems_to() {
     assert_eq!(ids, (0..1_200).filter(in_bucket).collect::<Vec<u64>>());
 }
 
+/// §4.7.1.
 #[test]
-fn s4_7_1_digests_and_masks_of_other_lengths_are_as_none() {
+fn digests_and_masks_of_other_lengths_are_as_none() {
     let one = table(1..300, &[]);
     let other = table(1..301, &[]);
     let buckets = buckets(&one);

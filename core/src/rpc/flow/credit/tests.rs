@@ -11,8 +11,9 @@ fn at(ms: u32) -> Instant {
     Instant::ZERO + MS * ms
 }
 
+/// §5.12.1.
 #[test]
-fn s5_12_1_a_charge_is_the_padded_body_and_an_event() {
+fn a_charge_is_the_padded_body_and_an_event() {
     assert_eq!([0, 1, 16, 17].map(charge_of), [128, 144, 144, 160]);
     // An event takes at most twice the memory that is charged for it.
     assert!(
@@ -22,8 +23,9 @@ fn s5_12_1_a_charge_is_the_padded_body_and_an_event() {
     );
 }
 
+/// §5.12.7.
 #[test]
-fn s5_12_7_an_answer_larger_than_the_window_goes_alone() {
+fn an_answer_larger_than_the_window_goes_alone() {
     let mut out = Outflow::new(1_000);
     assert!(out.is_open());
     out.begin(50_000);
@@ -32,8 +34,9 @@ fn s5_12_7_an_answer_larger_than_the_window_goes_alone() {
     assert!(out.is_open());
 }
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_a_chunk_begins_when_all_of_it_fits() {
+fn a_chunk_begins_when_all_of_it_fits() {
     let mut out = Outflow::new(1_000);
     let mut into = Inflow::new(1_000, 100);
     assert!(out.has_room(1_000) && !out.has_room(1_001));
@@ -44,8 +47,9 @@ fn s5_12_6_a_chunk_begins_when_all_of_it_fits() {
     assert_eq!((into.begin_within(at(0), 100), into.held()), (Ok(()), 1_000));
 }
 
+/// §5.12.8.
 #[test]
-fn s5_12_8_totals_never_go_back_and_the_largest_is_no_overflow() {
+fn totals_never_go_back_and_the_largest_is_no_overflow() {
     let mut out = Outflow::new(100);
     assert_eq!(out.raise(99), Err(TakenBack));
     assert_eq!(out.raise(100), Ok(()));
@@ -56,8 +60,9 @@ fn s5_12_8_totals_never_go_back_and_the_largest_is_no_overflow() {
     assert!(!Outflow::new(0).is_open(), "no window, no message");
 }
 
+/// §5.12.8.
 #[test]
-fn s5_12_8_grants_come_in_halves_of_the_window() {
+fn grants_come_in_halves_of_the_window() {
     let mut into = Inflow::new(1_000, 100);
     let mut grants = 0;
     for _ in 0..100 {
@@ -71,8 +76,9 @@ fn s5_12_8_grants_come_in_halves_of_the_window() {
     assert_eq!((grants, into.held()), (20, 0));
 }
 
+/// §5.12.8.
 #[test]
-fn s5_12_8_the_largest_chunk_fits_once_all_earlier_ones_are_taken() {
+fn the_largest_chunk_fits_once_all_earlier_ones_are_taken() {
     for (largest, small) in [(1_000, 1), (1_000, 499), (900, 101), (600, 450)] {
         let mut into = Inflow::new(1_000, largest);
         into.begin_within(at(0), small).expect("it is the first");
@@ -99,8 +105,9 @@ fn is_limit([begun, complete, taken]: [u32; 3], trip_min: Duration) -> bool {
     into.release(at(taken), 1_000).expect("it has needed the grant").show_limit(20 * MS, trip_min)
 }
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_a_window_is_the_limit_if_both_ends_wait_for_its_grant() {
+fn a_window_is_the_limit_if_both_ends_wait_for_its_grant() {
     for (case, times, expected) in [
         ("both wait", [20, 20, 20], true),
         ("the chunk takes long to arrive", [20, 900, 900], true),
@@ -113,8 +120,9 @@ fn s5_12_6_a_window_is_the_limit_if_both_ends_wait_for_its_grant() {
     }
 }
 
+/// §5.16.6.
 #[test]
-fn s5_16_6_an_assumed_round_trip_excuses_a_late_chunk_more_than_a_slow_reader() {
+fn an_assumed_round_trip_excuses_a_late_chunk_more_than_a_slow_reader() {
     for (times, expected) in
         [([400, 400, 450], true), ([401, 401, 401], false), ([20, 20, 71], false)]
     {
@@ -122,8 +130,9 @@ fn s5_16_6_an_assumed_round_trip_excuses_a_late_chunk_more_than_a_slow_reader() 
     }
 }
 
+/// §5.12.6.
 #[test]
-fn s5_12_6_a_window_never_shrinks() {
+fn a_window_never_shrinks() {
     let mut into = Inflow::new(1_000, 100);
     into.widen(2_000);
     into.widen(500);

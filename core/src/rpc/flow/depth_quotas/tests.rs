@@ -31,8 +31,9 @@ fn at(depth: u8) -> Class {
     Class { depth, ..Class::default() }
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_each_depth_leaves_slots_to_deeper_ones() {
+fn each_depth_leaves_slots_to_deeper_ones() {
     let stream = Class { is_streaming: true, is_endless: true, ..at(0) };
     for (has_streams, expected) in
         [(false, [768, 128, 64, 32, 16, 8, 4, 4]), (true, [192, 32, 16, 8, 4, 2, 1, 1])]
@@ -45,23 +46,25 @@ fn s5_12_2_each_depth_leaves_slots_to_deeper_ones() {
     }
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_deep_calls_do_not_keep_a_shallower_depth_out() {
+fn deep_calls_do_not_keep_a_shallower_depth_out() {
     let mut quotas = DepthQuotas::default();
     assert_eq!(fill(&mut quotas, at(1)), 896);
     assert_eq!(fill(&mut quotas, at(0)), 1);
 }
 
+/// §5.12.3.
 #[test]
-fn s5_12_3_the_largest_request_of_each_depth_finds_room() {
+fn the_largest_request_of_each_depth_finds_room() {
     let mut quotas = DepthQuotas::default();
     let large = |depth| Class { charge: 16 * MIB, ..at(depth) };
     assert_eq!([0, 1, 2, 3, 4, 5].map(|depth| fill(&mut quotas, large(depth))), [2, 1, 1, 1, 1, 1]);
 }
 
-/// Calls of random size and depth begin and end in random order.
+/// §5.12.10. Calls of random size and depth begin and end in random order.
 #[test]
-fn s5_12_10_no_unary_call_above_the_last_level_can_stall() {
+fn no_unary_call_above_the_last_level_can_stall() {
     for seed in 0..8 {
         let mut rng = Rng::new(seed);
         let mut quotas = DepthQuotas::default();
@@ -92,8 +95,9 @@ fn s5_12_10_no_unary_call_above_the_last_level_can_stall() {
     }
 }
 
+/// §5.12.2.
 #[test]
-fn s5_12_2_only_streams_with_a_deadline_are_certain_to_make_room() {
+fn only_streams_with_a_deadline_are_certain_to_make_room() {
     for is_endless in [false, true] {
         let mut quotas = DepthQuotas::default();
         let class = Class { is_streaming: true, is_endless, ..at(0) };

@@ -43,8 +43,9 @@ fn missing(count: usize) -> ShopError {
     ShopError::Missing { articles: vec!["bread".into(); count], since: 7 }
 }
 
+/// §5.5.5.
 #[test]
-fn s5_5_5_an_error_comes_back_as_what_it_was_whatever_else_is_beside_it() {
+fn an_error_comes_back_as_what_it_was_whatever_else_is_beside_it() {
     for error in [ShopError::Empty, missing(0), missing(3), missing(500)] {
         let status = Status::from(error.clone());
         assert_eq!((status.code, status.message.clone()), (Code::AppError, error.to_string()));

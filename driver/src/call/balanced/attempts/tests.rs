@@ -258,8 +258,9 @@ fn a_failed_call_is_retried_within_its_attempts_and_the_budget() {
     ]);
 }
 
+/// §5.5.10.
 #[test]
-fn s5_5_10_a_key_moves_only_if_its_owner_is_absent_or_overloaded() {
+fn a_key_moves_only_if_its_owner_is_absent_or_overloaded() {
     let after = |answer| [(Ready, answer), (Ready, Reply)];
     check(&[
         (BY_KEY, &after(LACK), "send 1, send 2"),
@@ -276,8 +277,9 @@ fn s5_5_10_a_key_moves_only_if_its_owner_is_absent_or_overloaded() {
     ]);
 }
 
+/// §5.5.11.
 #[test]
-fn s5_5_11_a_retry_is_charged_only_if_its_member_is_busy_or_has_worked_in_vain() {
+fn a_retry_is_charged_only_if_its_member_is_busy_or_has_worked_in_vain() {
     let broke = Call { retries: 0, ..IDEMPOTENT };
     let after = |answer| [(Ready, answer), (Ready, Reply)];
     check(&[
@@ -290,8 +292,9 @@ fn s5_5_11_a_retry_is_charged_only_if_its_member_is_busy_or_has_worked_in_vain()
     ]);
 }
 
+/// §5.5.12.
 #[test]
-fn s5_5_12_a_missing_method_is_reported_rather_than_an_absent_member() {
+fn a_missing_method_is_reported_rather_than_an_absent_member() {
     for (other, expected) in [
         (LACK, "UnknownMethod"),
         (Refuse(Code::Unavailable), "UnknownMethod"),

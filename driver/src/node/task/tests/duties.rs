@@ -52,8 +52,9 @@ fn a_node_that_never_had_company_does_not_log_that_it_has_lost_it() {
     assert!(has("no seed has answered") && !has("the last other member"), "{lines:#?}");
 }
 
+/// §4.11.
 #[test]
-fn s4_11_a_leave_does_not_wait_for_a_member_whose_host_refuses() {
+fn a_leave_does_not_wait_for_a_member_whose_host_refuses() {
     for is_refused in [true, false] {
         let pair = Pair::new();
         let shared = pair.node.shared();
@@ -71,8 +72,9 @@ fn s4_11_a_leave_does_not_wait_for_a_member_whose_host_refuses() {
     }
 }
 
+/// §5.9.5.
 #[test]
-fn s5_9_5_a_connection_that_opens_during_a_leave_goes_away_too() {
+fn a_connection_that_opens_during_a_leave_goes_away_too() {
     let runtime = Arc::default();
     let nodes = [1, 2].map(|id| start(&runtime, id, &[]));
     let [near, far] = nodes.each_ref().map(Node::shared);

@@ -173,9 +173,9 @@ impl Change {
     }
 }
 
-/// This includes a socket that was opened before the change and first used after it.
+/// §5.13.6. This includes a socket that was opened before the change and first used after it.
 #[test]
-fn s5_13_6_a_peer_that_is_no_longer_trusted_begins_nothing() {
+fn a_peer_that_is_no_longer_trusted_begins_nothing() {
     for change in Change::ALL {
         for is_handshake_over in [true, false] {
             let heard = [1, 3].map(|id| change.hears(id, is_handshake_over));
@@ -184,9 +184,9 @@ fn s5_13_6_a_peer_that_is_no_longer_trusted_begins_nothing() {
     }
 }
 
-/// An attacker does not wait for the node's hello, as an honest peer does.
+/// §5.13.6. An attacker does not wait for the node's hello, as an honest peer does.
 #[test]
-fn s5_13_6_a_message_in_the_same_write_as_the_hello_is_checked_too() {
+fn a_message_in_the_same_write_as_the_hello_is_checked_too() {
     for is_required in [false, true] {
         let runtime = Arc::<FakeRuntime>::default();
         let [near, far] = [1, 2].map(|id| started_on(&runtime, id, 1, SecurityMode::Transitional));
@@ -228,9 +228,9 @@ fn s5_13_6_a_message_in_the_same_write_as_the_hello_is_checked_too() {
     }
 }
 
-/// The dialler knew an earlier run of the peer, which had no secret or no certificate.
+/// §2.10.4. The dialler knew an earlier run of the peer, which had no secret or no certificate.
 #[test]
-fn s2_10_4_a_connection_is_replaced_when_it_can_be_protected_better() {
+fn a_connection_is_replaced_when_it_can_be_protected_better() {
     for change in [Change::RequireEncryption, Change::RequireCertificates] {
         let runtime = Arc::<FakeRuntime>::default();
         let authority = Authority::new("one");
