@@ -19,7 +19,7 @@ async fn until_waiting(world: &World, worker: &Worker, count: usize, calls: impl
             world.run_for(millis(1)).await;
         }
     });
-    assert_matches!(select(calls, begun).await, Either::Right(_), "no handler answers");
+    assert!(matches!(select(calls, begun).await, Either::Right(_)), "no handler answers");
 }
 
 /// One way takes at least 40 ms. The first calls end normally, so that the later ones reuse a slot.

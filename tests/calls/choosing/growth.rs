@@ -1,7 +1,6 @@
 //! A cluster grows under calls: its workers start after an early call, or new members join whose
 //! methods need their set-up.
 
-use std::assert_matches;
 use std::pin::pin;
 
 use chinwag::Incoming;
@@ -92,7 +91,7 @@ async fn scale_out(world: &World, work: Work, added: u32, set_up: Duration) {
         }
     };
     let running = pin!(join(old, new));
-    assert_matches!(select(pin!(calls), running).await, Either::Left(_), "the nodes have ended");
+    assert!(matches!(select(pin!(calls), running).await, Either::Left(_)), "the nodes have ended");
 }
 
 #[test]
@@ -167,6 +166,6 @@ fn the_refusal_of_a_set_up_keeps_its_text() {
             assert_eq!(status.message, "the node is not ready: set-up is waiting: it is starting");
         };
         let running = pin!(run(&world, &nodes[1], FAR));
-        assert_matches!(select(pin!(call), running).await, Either::Left(_));
+        assert!(matches!(select(pin!(call), running).await, Either::Left(_)));
     });
 }

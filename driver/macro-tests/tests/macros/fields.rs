@@ -348,5 +348,5 @@ struct Partly {
 fn a_deprecated_message_is_still_sent() {
     assert_eq!(received(&Retired { value: 1 }).value, 1);
     assert_eq!((received(&Aging(2)).0, received(&Partly { value: 3 }).value), (2, 3));
-    assert_matches!(*received(&Changed::Old { value: 4 }), ArchivedChanged::Old { value: 4 });
+    assert!(matches!(*received(&Changed::Old { value: 4 }), ArchivedChanged::Old { value: 4 }));
 }

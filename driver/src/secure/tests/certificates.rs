@@ -437,7 +437,7 @@ fn a_stranger_that_does_not_encrypt_is_counted_where_certificates_are_transition
     let mut far = lock(&runtime.dialed).pop().expect("it was dialled");
     let hello = [IoSlice::new(b"\xc7hinwag\n0000000000000000")];
     assert!(far.poll_write_vectored(cx, &hello).is_ready());
-    assert_matches!(dial.as_mut().poll(cx), Poll::Ready(Err(_)));
+    assert!(matches!(dial.as_mut().poll(cx), Poll::Ready(Err(_))));
     assert_eq!(one.handshakes_refused(), 1);
 }
 

@@ -125,10 +125,10 @@ fn a_damaged_head_a_short_file_and_a_later_format_are_refused() {
         assert_damaged(&whole, |bytes| set_field(bytes, 20, segment_len));
     }
     set_field(&mut whole, 16, 3);
-    assert_matches!(
+    assert!(matches!(
         map::open(Medium::inline(Disk::holding(&whole))),
         Err(Error::Format { found: 3, known: 2 })
-    );
+    ));
 }
 
 #[test]

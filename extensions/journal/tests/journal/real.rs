@@ -1,6 +1,5 @@
 //! Real files, threads and processes.
 
-use std::assert_matches;
 use std::env;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -113,7 +112,7 @@ fn a_file_is_locked_until_it_is_dropped_even_in_a_checkpoint() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("file");
     let journal = open(&path);
-    assert_matches!(try_open(&path), Err(Error::InUse));
+    assert!(matches!(try_open(&path), Err(Error::InUse)));
     // The last commit is the first in the second segment. The checkpoint has one part.
     for _ in 1..=17 {
         journal.commit(Map::commit(1, 0).body()).expect("committed");

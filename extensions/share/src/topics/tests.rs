@@ -1,4 +1,3 @@
-use std::assert_matches;
 use std::collections::BTreeMap;
 use std::iter::from_fn;
 
@@ -126,7 +125,7 @@ fn a_new_subscription_gets_no_message_that_was_sent_for_an_earlier_one() {
     pair.publish(b"first");
     pair.send_updates();
     let first = pair.1.inbox(later).unwrap().pop();
-    assert_matches!(first, Some(Queued::Batch(batch)) if batch.bytes == "first");
+    assert!(matches!(first, Some(Queued::Batch(batch)) if batch.bytes == "first"));
 }
 
 #[test]

@@ -242,15 +242,14 @@ fn turns_order_messages_and_purges() {
         assert_eq!(store.stats().purged, 1);
         for count in [9, 0] {
             let taken = stranger.call(&message(count, PurgeToken::default())).await;
-            assert_matches!(
-                *taken.expect("an answer"),
-                ArchivedReplicateReply::Stale { .. },
+            assert!(
+                matches!(*taken.expect("an answer"), ArchivedReplicateReply::Stale { .. }),
                 "{count}"
             );
         }
         assert_eq!((store.stats().documents, store.stats().stale), (0, 2));
         let taken = stranger.call(&message(10, PurgeToken::default())).await.expect("an answer");
-        assert_matches!(*taken, ArchivedReplicateReply::Kept { .. });
+        assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
 
         let last = Seqno { epoch: u64::MAX, count: u64::MAX };
         stranger.call(&purge(last)).await.expect("nothing to purge");
@@ -258,10 +257,10 @@ fn turns_order_messages_and_purges() {
             stranger.call(&message(u64::MAX, PurgeToken::default())).await.expect("an answer");
         let ArchivedReplicateReply::Stale { token } = &*taken else { panic!("no turn is so late") };
         let taken = stranger.call(&message(11, token.check())).await.expect("an answer");
-        assert_matches!(*taken, ArchivedReplicateReply::Kept { .. });
+        assert!(matches!(*taken, ArchivedReplicateReply::Kept { .. }));
         let other = PurgeToken { purges: 99, ..token.check() };
         let taken = stranger.call(&message(11, other)).await.expect("an answer");
-        assert_matches!(*taken, ArchivedReplicateReply::Stale { .. }, "it was never given");
+        assert!(matches!(*taken, ArchivedReplicateReply::Stale { .. }), "it was never given");
     });
 }
 
