@@ -22,7 +22,8 @@ jobs:
     container:
       image: rust:1.100.1-bookworm
       options: --privileged --init
-    timeout-minutes: 180
+    # Each planted defect needs a build of its own.
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v7
         with:

@@ -140,42 +140,21 @@ jobs:
             target/sim
             target/chinwag-sim
 
-  planted-folders:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 5
-    outputs:
-      patterns: ${{ steps.list.outputs.patterns }}
-    steps:
-      - uses: actions/checkout@v7
-      - name: One pattern for each folder that has patches
-        id: list
-        shell: bash
-        run: |
-          patterns=$(find tests/planted -name '*.patch' -printf '"%h/*.patch"\n' | jq -cs unique)
-          echo "patterns=$patterns" >>"$GITHUB_OUTPUT"
-
-  # Each defect needs a build, so one job has no time for all of them.
+  # `.ci/run --all` plants the defects. A command that always fails would show nothing there.
   planted:
-    needs: planted-folders
-    strategy:
-      fail-fast: false
-      matrix:
-        patches: ${{ fromJSON(needs.planted-folders.outputs.patterns) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
       - name: Toolchains
         run: .github/toolchains stable
-      - name: The tests notice each planted defect
-        run: tests/planted/run ${{ matrix.patches }}
-      - name: The same commands pass without a defect
-        run: tests/planted/run --control ${{ matrix.patches }}
+      - name: The commands of the planted defects pass without a defect
+        run: tests/planted/run --control
       - name: Logs
         if: failure()
         uses: actions/upload-artifact@v7
         with:
-          name: planted-${{ strategy.job-index }}
+          name: planted
           path: target/scratch/logs
 
   versions:

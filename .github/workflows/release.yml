@@ -18,7 +18,7 @@ jobs:
       options: --privileged --init
     # The checks, and ten minutes for each new crate after the fifth. A job that stops halfway can
     # be run again.
-    timeout-minutes: 300
+    timeout-minutes: 360
     environment: release
     steps:
       - uses: actions/checkout@v7

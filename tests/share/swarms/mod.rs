@@ -1,6 +1,6 @@
 //! The oracles of the registry and the topics. Every process uses them while faults are injected.
 //!
-//! `tests/planted/run sharing` shows that they detect defects.
+//! `tests/planted/run share` shows that they detect defects.
 
 mod causes;
 mod registry;
