@@ -10,7 +10,7 @@ use chinwag_tests::authority::Authority;
 use crate::common::{ANY_PORT, Cluster, ask, within};
 
 /// Checks that all agents can call each other and none has died.
-/// `tests/stories/security/rollout.rs` checks in simulated time, where CPU load has no effect, that
+/// `tests/security/rollout.rs` checks in simulated time, where CPU load has no effect, that
 /// none is even suspected.
 async fn all_is_well(cluster: &mut Cluster) {
     cluster.converges().await;

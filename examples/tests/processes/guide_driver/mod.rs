@@ -1,5 +1,5 @@
 //! The program of `docs/embedding.md`, beside a node on tokio. `driver.rs` and `program.rs` have its
-//! text, which `tests/tidy` compares with the guide.
+//! text, which `tests/repository` compares with the guide.
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "it is a driver's job")]
 
 mod member;

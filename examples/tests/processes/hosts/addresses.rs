@@ -194,6 +194,6 @@ async fn islands_that_names_have_made_become_one() {
     }
     let began = tokio::time::Instant::now();
     all.converges().await;
-    // The time is only printed. `tests/stories/membership/seeds.rs` checks it in the simulator.
+    // The time is only printed. `tests/membership/seeds.rs` checks it in the simulator.
     println!("the islands became one after {:?}", began.elapsed());
 }
