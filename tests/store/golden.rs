@@ -109,7 +109,7 @@ async fn files_open_with_all_versions_values_and_digests() {
 /// The file was copied during a checkpoint, so redb lacks the records of both halves of its
 /// journal. They overwrite, delete and purge documents, and set a mark.
 #[tokio::test]
-async fn an_unclosed_file_opens_with_the_records_of_both_halves() {
+async fn an_unclosed_file_opens_with_the_records_of_both_segments() {
     let (_folder, storage) = open_file("8102d770", "unclosed.redb").await;
     let recorded = fs::read_to_string(golden("8102d770", "unclosed.txt")).expect("golden");
     assert_eq!(documents(&storage).await, recorded);
@@ -167,7 +167,7 @@ async fn an_agreed_roster_keeps_its_meaning() {
 /// In the recorded file, only the mark `v1.keepers` says that replicas 4 and 5 have handed over,
 /// and that replica 6 has not.
 #[tokio::test]
-async fn the_keepers_of_bfe90230_keep_their_meaning() {
+async fn the_purge_participants_of_bfe90230_keep_their_meaning() {
     let ((_folder, storage), node) = (open("bfe90230").await, start(1, None).await);
     let keepers = storage.load_mark("v1.keepers").await.expect("read").expect("keepers");
     let store = node.add_extension(replica(storage)).await.expect("it opens");

@@ -459,7 +459,7 @@ fn writes_beside_the_last_hand_over_are_not_lost() {
 /// watermark is raised in both cases. The tombstone remains if another voter refused the purge.
 #[test]
 #[ignore = "slow"]
-fn only_a_finished_purge_of_an_earlier_version_gives_a_keeper_up() {
+fn only_a_finished_purge_of_an_earlier_version_gives_a_participant_up() {
     for has_purged in [false, true] {
         check(0..1, |world| async move {
             let deployment = Deployment::start(&world, Shape::new(3, 4)).await;

@@ -80,7 +80,7 @@ impl Deployment {
     }
 
     /// Waits until `host` has saved a roster that lists it.
-    async fn seated(&self, host: u32) {
+    async fn configured(&self, host: u32) {
         let deadline = self.world.now() + secs(30);
         let is_seated = async || self.voters(host).contains(&host);
         let is_seated = holds_by(&self.world, deadline, millis(1), is_seated).await;
@@ -207,11 +207,11 @@ fn a_replica_that_needs_the_sick_voter_waits_outside_the_roster() {
 
 #[test]
 #[ignore = "slow"]
-fn a_seated_replica_votes_although_a_voter_of_its_site_gets_sick() {
+fn a_configured_replica_votes_although_a_voter_of_its_data_centre_gets_sick() {
     for shape in small_sites() {
         with_each_sickness(shape, async |deployment, sickness| {
             deployment.up([3]).await;
-            deployment.seated(3).await;
+            deployment.configured(3).await;
             deployment.sicken(sickness, &[3]);
             deployment.until(secs(20), "it is ready", || deployment.is_ready(3)).await;
             deployment.serves_during(async {}).await;
@@ -223,12 +223,12 @@ fn a_seated_replica_votes_although_a_voter_of_its_site_gets_sick() {
 /// `v1.vetted`.
 #[test]
 #[ignore = "slow"]
-fn a_seated_replica_skips_a_sick_voter_after_a_restart_only_if_it_was_vetted() {
+fn a_configured_replica_skips_a_sick_voter_after_a_restart_only_if_it_was_vetted() {
     for is_vetted in [true, false] {
         check(0..1, |world| async move {
             let deployment = start(&world, small_sites()[1]).await;
             deployment.up([3]).await;
-            deployment.seated(3).await;
+            deployment.configured(3).await;
             deployment.sicken(Sickness::Disk(DiskState::Failed), &[]);
             deployment.down([3], End::Crash).await;
             if !is_vetted {
@@ -247,11 +247,11 @@ fn a_seated_replica_skips_a_sick_voter_after_a_restart_only_if_it_was_vetted() {
 
 #[test]
 #[ignore = "slow"]
-fn a_replica_that_dies_once_it_is_seated_is_removed_or_votes_at_its_return() {
+fn a_replica_that_dies_once_it_is_configured_is_removed_or_votes_at_its_return() {
     with_each_sickness(Shape::new(5, 6), async |deployment, sickness| {
         deployment.sicken(sickness, &[5]);
         deployment.up([5]).await;
-        deployment.seated(5).await;
+        deployment.configured(5).await;
         deployment.down([5], End::Crash).await;
         deployment.serves_during(deployment.world.run_for(secs(20))).await;
         assert_eq!(deployment.voters(0), [0, 1, 2, 3, 4]);
@@ -259,7 +259,7 @@ fn a_replica_that_dies_once_it_is_seated_is_removed_or_votes_at_its_return() {
     with_each_sickness(Shape::new(3, 4), async |deployment, sickness| {
         deployment.sicken(sickness, &[3]);
         deployment.up([3]).await;
-        deployment.seated(3).await;
+        deployment.configured(3).await;
         deployment.down([3], End::Crash).await;
         deployment.world.run_for(secs(15)).await;
         deployment.up([3]).await;
@@ -292,7 +292,7 @@ fn a_joining_replica_backs_off_from_a_failed_disk() {
     check(0..1, |world| async move {
         let deployment = start(&world, small_sites()[1]).await;
         deployment.up([3]).await;
-        deployment.seated(3).await;
+        deployment.configured(3).await;
         deployment.sicken(Sickness::Disk(DiskState::Failed), &[]);
         // Without this mark, the replica keeps needing an exchange with the sick voter.
         let Ok(()) = deployment.disks.of(id_of(3)).save_mark("v1.vetted", Bytes::new()).await;

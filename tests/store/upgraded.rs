@@ -182,7 +182,7 @@ fn a_store_of_any_release_takes_a_write_and_revives_no_key() {
 /// that is older than the GC watermark.
 #[test]
 #[ignore = "slow"]
-fn a_replica_without_keepers_that_was_merely_away_keeps_its_documents() {
+fn a_replica_without_participants_that_was_merely_away_keeps_its_documents() {
     check(seeds!(quick: 2, whole: 20), |world| async move {
         let shape = Shape { configure: purging_soon, ..Shape::new(3, 4) };
         let deployment = Deployment::start(&world, shape).await;

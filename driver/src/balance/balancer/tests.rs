@@ -168,7 +168,7 @@ fn a_member_that_is_always_selected_gets_only_its_turn_if_it_may_be_failing() {
 }
 
 #[test]
-fn a_survey_from_before_a_common_outage_ejects_no_further_member() {
+fn a_summary_from_before_a_common_outage_ejects_no_further_member() {
     let mut fixture = Fixture::new(&[(&[Success], 0), (&[Failure; 5], 0)]);
     let among = fixture.sets.of(1, false, Priority::Normal, || fixture.among.clone());
     assert!(fixture.balancer.ejects(fixture.now, NodeId::new(2), &among));

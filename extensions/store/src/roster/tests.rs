@@ -1,4 +1,4 @@
-mod keepers;
+mod participants;
 mod transitions;
 
 use std::collections::BTreeSet;
@@ -364,7 +364,7 @@ fn old_documents_are_taken_only_from_voters_of_the_same_roster() {
 }
 
 #[test]
-fn a_badge_has_fixed_bytes() {
+fn a_replica_summary_has_fixed_bytes() {
     let roster = RosterId { number: 2, lineage: Lineage(3), digest: 4 };
     let summary = ReplicaSummary {
         phase: Phase::Behind,

@@ -609,7 +609,7 @@ fn the_messages_do_not_change() -> Result<(), chinwag::error::LayoutsError> {
 
 /// PROTOCOL.md §6.5.8.
 #[test]
-fn a_replica_has_a_floor_once_it_was_asked_for_receipts() {
+fn a_replica_has_a_gc_watermark_once_it_was_asked_for_receipts() {
     check(0..1, |world| async move {
         let (_store, stranger) = store_and_stranger(&world).await;
         let tombstones = vec![named(b"a", 6)];

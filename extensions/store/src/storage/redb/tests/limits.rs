@@ -96,7 +96,7 @@ fn a_full_disk_is_read_after_a_start_and_takes_deletes_once_a_tenth_is_free() {
 
 #[test]
 #[ignore = "slow"]
-fn a_full_disk_is_read_while_writes_arrive_and_both_halves_fill() {
+fn a_full_disk_is_read_while_writes_arrive_and_both_segments_fill() {
     let disk = LimitedDisk::new(head());
     let count = fill(&disk);
     // These keys do not exist, so their tombstones free nothing.

@@ -30,7 +30,7 @@ fn founder() -> SavedState {
 }
 
 #[test]
-fn voters_of_an_earlier_version_become_keepers() {
+fn voters_of_an_earlier_version_become_participants() {
     let open = |state: &SavedState| {
         Vec::from_iter(state.participants().open().map(|(participant, _)| participant.id.get()))
     };
@@ -50,7 +50,7 @@ fn voters_of_an_earlier_version_become_keepers() {
 }
 
 #[test]
-fn a_released_keeper_is_not_intact_until_it_has_voted_again() {
+fn a_released_participant_is_not_intact_until_it_has_voted_again() {
     let mut state = founder();
     state.handle_roster(&roster(8, LINEAGE, &[2, 3]));
     assert!(state.is_intact());
@@ -78,7 +78,7 @@ fn own_writes_are_unsettled_until_their_term_is_handed_over_or_released() {
 }
 
 #[test]
-fn the_floor_refuses_no_document_of_an_intact_keeper() {
+fn the_gc_watermark_refuses_no_document_of_an_intact_participant() {
     let mut state = founder();
     let watermark = Timestamp::from_raw(9);
     state.handle_records(vec![record((3, 2, 1))]);
@@ -103,7 +103,7 @@ fn the_mark_is_read_as_it_was_written() {
 }
 
 #[test]
-fn a_full_list_drops_its_oldest_former_keeper() {
+fn a_full_list_drops_its_oldest_former_participant() {
     let former = || (2..=ROSTER_MAX as u64 + 1).map(|number| (number, number, number));
     assert_eq!(list(former().chain([(1, 1, 0)])), list(former().skip(1).chain([(1, 1, 0)])));
 }
