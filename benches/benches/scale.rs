@@ -1,5 +1,6 @@
 //! Real processes on loopback, each a member with one thread and default settings:
-//! `cargo bench --bench scale`. It needs Linux, and about 6 GB for 1,000 members.
+//! `cargo bench -p chinwag-benches --bench scale`. It needs Linux, and about 6 GB for 1,000
+//! members.
 //!
 //! Each cluster forms, idles, loses one member to `kill -9`, and then a tenth to leaves. Every wait
 //! is bounded, and one that runs out is reported with its bound.

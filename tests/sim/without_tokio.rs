@@ -1,8 +1,8 @@
 //! A story that does not use tokio. `.ci/sample` also builds this file without
 //! `--cfg tokio_unstable`, and compares the trace hashes of the two builds.
 
+use chinwag::sim::{check, secs};
 use chinwag::{Context, Node, View, message, service};
-use chinwag_sim::{check, secs};
 
 #[message(name = "nap", reply = ())]
 struct Nap;

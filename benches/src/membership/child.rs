@@ -1,5 +1,5 @@
-//! The child process of `cargo bench --bench membership`. It is separate so that its counting
-//! allocator does not slow the timed measurements.
+//! The child process of the bench `membership`. It is separate so that its counting allocator does
+//! not slow the timed measurements.
 //!
 //! `membership-child MAKE MEMBERS` prints the heap bytes that a machine holds for each member it
 //! knows.

@@ -1,5 +1,5 @@
-//! The child process of `cargo bench --bench rpc`. It measures the allocations and peak memory of
-//! one contender.
+//! The child process of the bench `rpc`. It measures the allocations and peak memory of one
+//! contender.
 //!
 //! `rpc-child allocations KIND SIZE CALLS` prints allocations and bytes per call;
 //! `rpc-child memory KIND MILLIS` and `rpc-child mesh NAME MILLIS` print bytes;

@@ -1,4 +1,4 @@
-//! The child process of `cargo bench --bench share`, which has a counting allocator.
+//! The child process of the bench `share`, which has a counting allocator.
 //!
 //! `share-child entries|topics COUNT` prints the microseconds of CPU and the heap bytes for each
 //! one, of two simulated nodes together.
