@@ -17,8 +17,8 @@ pub(crate) struct Raft {
     cluster: Cluster,
     /// The limit of the shard or of the connection. The connection's own rules for overload are not
     /// modelled, so it has the policy of a shard.
-    handle: Gate,
-    leader: Gate,
+    handle: RequestQueue,
+    leader: RequestQueue,
     link_free_at: Instant,
     disk: Disk,
     /// The writes that wait for `apply`, with the times of their commits. The first one runs.
@@ -35,8 +35,8 @@ impl Raft {
         let limit = if queues == Queues::Real { Limit::Measured } else { Limit::Count(u32::MAX) };
         Self {
             cluster,
-            handle: Gate::new(Limit::Count(open_max), queues, count),
-            leader: Gate::new(limit, queues, count),
+            handle: RequestQueue::new(Limit::Count(open_max), queues, count),
+            leader: RequestQueue::new(limit, queues, count),
             link_free_at: Instant::ZERO,
             disk: Disk::new(cluster, Step::Replicated),
             committed: VecDeque::new(),
@@ -117,7 +117,7 @@ impl Model for Raft {
 }
 
 /// A [`Policy`], and its requests by the numbers of their writes.
-struct Gate {
+struct RequestQueue {
     policy: Policy,
     queues: Queues,
     /// The tickets of the requests that have not ended.
@@ -128,7 +128,7 @@ struct Gate {
     begun: Option<(Ticket, Start)>,
 }
 
-impl Gate {
+impl RequestQueue {
     fn new(limit: Limit, queues: Queues, count: usize) -> Self {
         Self {
             policy: Policy::new(limit),
