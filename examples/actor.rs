@@ -10,6 +10,8 @@
 //! cargo run --example actor --features sim -- simulate fixed
 //! ```
 //!
+//! Add `--features sim` to the command that a failure prints, too.
+//!
 //! In your own project, call `check` from a `#[test]`. The feature `sim` then belongs into
 //! `[dev-dependencies]`, and only tests need `--cfg tokio_unstable`: see `docs/simulation.md`.
 

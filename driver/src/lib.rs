@@ -88,9 +88,11 @@ pub use chinwag_core::rpc::{Code, Status};
 pub use chinwag_core::select::Consistency;
 /// The serialization library for messages, in the version that chinwag uses. A program needs no
 /// rkyv dependency of its own if its derives have `#[rkyv(crate = chinwag::rkyv)]`.
+#[doc(no_inline)]
 pub use rkyv;
 /// The TLS library, in the version that chinwag uses. [`Builder::crypto_provider`] takes its types.
 #[cfg(feature = "secure")]
+#[doc(no_inline)]
 pub use rustls;
 
 pub use base::point::{plain_point, point};

@@ -50,7 +50,8 @@ pub use check::{
     Finding, Handles, Process, Supervisor, World, check, check_bytes, check_bytes_isolated, millis,
     secs, step, step_back,
 };
-/// The `chinwag` library, re-exported so that a test needs only this one dependency.
+/// The driver, for a test that depends only on `chinwag-sim`.
+#[doc(no_inline)]
 pub use chinwag;
 pub use fault::{Chaos, FaultKind};
 

@@ -15,7 +15,7 @@ use chinwag_tests::reports::{assert_says, is_replay, nothing, replay, report};
 
 /// The hints that every report of a nondeterministic run must contain.
 const LOOK_FOR: [&str; 6] = [
-    "`chinwag_sim::simulate_system!()",
+    "`chinwag::sim::simulate_system!()",
     "Something outside of the seed changes the run",
     "the order of a HashMap",
     "the real clock",

@@ -73,7 +73,7 @@ pub use signal::{stop_signal, stop_signal_or_exit};
 /// | start a node | [`builder`](Builder), then [`start`](Builder::start) | a [`Guest`] makes calls without being a member |
 /// | run a service until SIGTERM | [`run`](chinwag::Node::run), with `stop_signal_or_exit` | [`http_response`](chinwag::Node::http_response) answers health checks |
 /// | list the members | [`members`](chinwag::Node::members) | [`watch`](chinwag::Node::watch) reports each change, and [`wait_for`](chinwag::Node::wait_for) waits for a condition |
-/// | serve calls | [`#[service]`](crate::service), then [`add_service`](chinwag::Node::add_service) | [`add_interceptor`](chinwag::Node::add_interceptor) runs code around every call |
+/// | serve calls | [`#[service]`](chinwag::service), then [`add_service`](chinwag::Node::add_service) | [`add_interceptor`](chinwag::Node::add_interceptor) runs code around every call |
 /// | call any member | [`balanced`](chinwag::Node::balanced) | [`group`](chinwag::Node::group) defines a subset to call, such as the members with a role |
 /// | call one member | [`client`](chinwag::Node::client) | [`client_at`](chinwag::Node::client_at), if you know only its address |
 /// | call several members | [`fan_out`](chinwag::Node::fan_out) | [`select`](chinwag::Node::select) picks enough members for a consistency level |

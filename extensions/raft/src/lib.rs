@@ -37,6 +37,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use chinwag::Node;
 use chinwag::error::AddServiceError;
+#[doc(no_inline)]
 pub use openraft;
 use openraft::errors::{Fatal, RaftError};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};

@@ -11,14 +11,14 @@ const TOKIO_REMEDIES: [(&str, &str); 3] = [
     (
         "there is no reactor running",
         "To run tokio code, begin the story with `world.use_tokio().await`. It needs the feature \
-         `tokio` of chinwag-sim.",
+         `tokio` of chinwag.",
     ),
     (
         // tokio has the same message for signals and for sockets.
         "context was found, but IO is disabled",
         "The simulator has no real signals or sockets.\n  Signals: In place of `tokio::signal`, \
          let your program take a future, and pass it `Process::terminated` of \
-         `World::processes`.\n  Sockets: Use `chinwag_sim::net` in place of `tokio::net`. For UDP, \
+         `World::processes`.\n  Sockets: Use `chinwag::sim::net` in place of `tokio::net`. For UDP, \
          use `Runtime::bind_udp` of `world.runtime(host)`. In place of reqwest, use hyper with a \
          connector.",
     ),

@@ -97,7 +97,7 @@ fn tokio_without_the_opt_in_fails_with_its_name() {
 #[test]
 fn misuses_are_named() {
     assert_fails(&["`World::use_tokio` comes before"], async |world, _| world.use_tokio().await);
-    assert_fails(&["Use `chinwag_sim::net`"], async |_, _| {
+    assert_fails(&["Use `chinwag::sim::net`"], async |_, _| {
         drop(tokio::net::TcpListener::bind("127.0.0.1:0").await);
     });
     assert_fails(&["a simulated socket needs a process"], async |_, _| {

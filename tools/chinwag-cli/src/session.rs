@@ -239,7 +239,7 @@ pub(crate) fn is_silence(status: &Status) -> bool {
 pub(crate) fn reason(status: &Status) -> String {
     match status.code {
         Code::UnknownService => {
-            "its program has not added the extension `chinwag_admin::Admin`".into()
+            "its program has not added the extension `chinwag::admin::Admin`".into()
         }
         Code::UnknownMethod | Code::SchemaMismatch => {
             "it has another version of chinwag-admin than this tool".into()

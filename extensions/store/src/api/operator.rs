@@ -99,7 +99,7 @@ impl Handler<Forget> for Operator {
     async fn handle(&self, cx: &Context, id: Bytes) -> Result<Raw, Status> {
         let refused = |why: &dyn std::fmt::Display| Status::new(Code::AppError, why.to_string());
         if cx.caller().is_guest || cx.caller().id != self.store.shared.replica.me {
-            return Err(refused(&"commands come through the extension `chinwag_admin::Admin`"));
+            return Err(refused(&"commands come through the extension `chinwag::admin::Admin`"));
         }
 
         let id = id[..].try_into().map_err(|_| refused(&"an id has eight bytes"))?;

@@ -223,7 +223,7 @@ async fn without_the_extension_the_members_are_seen_all_the_same() {
     let members = timeout(GENEROUS, unsuspected).await.expect("it refutes");
     assert!(members.contains("db-2  alive") && members.contains("Admin"), "{members}");
     assert_eq!(cluster.prints(&["ping", "2", "-c", "1"]).await.lines().count(), 1);
-    let not_added = "its program has not added the extension `chinwag_admin::Admin`";
+    let not_added = "its program has not added the extension `chinwag::admin::Admin`";
     for args in [
         &["stats", "2"][..],
         &["why", "2"],

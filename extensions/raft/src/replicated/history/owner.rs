@@ -47,10 +47,10 @@ pub(crate) fn is_other_kind(vtable: &Vtable, log: &RedbLog) -> io::Result<bool> 
 /// Returns the message of the error for such a log.
 pub(crate) fn other_kind(needs_once: bool) -> &'static str {
     if needs_once {
-        "the file was written with `chinwag_openraft::Once`, which a group cannot drop; the file \
+        "the file was written with `chinwag::raft::Once`, which a group cannot drop; the file \
          is unchanged; pass the state as `Once::new(state)`"
     } else {
-        "the file was written without `chinwag_openraft::Once`, which a group cannot gain; the \
+        "the file was written without `chinwag::raft::Once`, which a group cannot gain; the \
          file is unchanged; pass the state as before"
     }
 }
