@@ -18,9 +18,9 @@ const TOKIO_REMEDIES: [(&str, &str); 3] = [
         "context was found, but IO is disabled",
         "The simulator has no real signals or sockets.\n  Signals: In place of `tokio::signal`, \
          let your program take a future, and pass it `Process::terminated` of \
-         `World::processes`.\n  Sockets: Use `chinwag::sim::net` in place of `tokio::net`. For UDP, \
-         use `Runtime::bind_udp` of `world.runtime(host)`. In place of reqwest, use hyper with a \
-         connector.",
+         `World::processes`.\n  Sockets: Use `chinwag::sim::net` in place of `tokio::net`. For \
+         UDP, use `Runtime::bind_udp` of `world.runtime(host)`. In place of reqwest, use hyper \
+         with a connector.",
     ),
     (
         "context was found, but it is being shutdown",

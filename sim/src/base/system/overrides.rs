@@ -16,8 +16,8 @@ pub use libc::{timespec, timeval};
 
 use super::{System, jobs, unsimulated};
 
-pub(crate) const ADVICE: &str = "Write `chinwag::sim::simulate_system!();` once in this test binary, \
-    so that std's hash maps, clocks and randomness follow the seed.";
+pub(crate) const ADVICE: &str = "Write `chinwag::sim::simulate_system!();` once in this test \
+    binary, so that std's hash maps, clocks and randomness follow the seed.";
 
 /// The real time after which a wait for a lock is blamed on a job that sleeps. Threads outside of
 /// the run hold their locks for a shorter time.
