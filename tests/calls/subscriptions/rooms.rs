@@ -3,7 +3,7 @@
 use chinwag::{Node, Outgoing, Status, View, service};
 use tokio::sync::broadcast;
 
-/// Each line that is said on this node, after its room.
+/// Each line that is said on this node, as `(room, line)`.
 pub(crate) struct Rooms(pub(crate) broadcast::Sender<(String, String)>);
 
 #[service(name = "rooms")]
