@@ -13,6 +13,10 @@ mod adapter;
 #[cfg(feature = "signal")]
 mod signal;
 
+// This dependency only turns on a feature of the simulator.
+#[cfg(feature = "sim")]
+use chinwag_sim as _;
+
 pub use adapter::Tokio;
 pub use chinwag;
 #[doc(hidden)]
