@@ -1,4 +1,4 @@
-//! What the store and Raft do with their disks: their files, and their queues of writes.
+//! The files of the store and of Raft, and their queues of writes.
 
 mod files;
 mod queues;

@@ -109,7 +109,7 @@ impl<S: StateMachine> Replicated<S> {
     /// returns. The call does not wait for other nodes. The replica runs until you call
     /// [`stop`](Self::stop), until it [fails](Self::stopped), or until the node ends.
     ///
-    /// What the replica does next depends on its log:
+    /// The replica's next step depends on its log:
     ///
     /// - If the log has entries, the replica rejoins its group. The log records the voters, so
     ///   passing other `voters` does not change them. Use [`set_voters`](Self::set_voters) for
