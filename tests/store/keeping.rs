@@ -161,6 +161,38 @@ fn a_replica_that_starts_cut_off_keeps_its_writes_although_the_voters_purge() {
     }
 }
 
+/// One of five leaves, as in a rolling restart, so its own disk says that no purge waits for it.
+#[test]
+#[ignore = "slow"]
+fn a_removed_leaver_that_starts_cut_off_undoes_no_later_delete() {
+    check(0..1, |world| async move {
+        let shape = Shape { configure: purging_soon, ..Shape::new(5, 5) };
+        let deployment = Deployment::start(&world, shape).await;
+        deployment.down([4], End::Leave).await;
+        assert_eq!(deployment.voters(4), [0, 1, 2, 3], "it knows of its removal");
+
+        deployment.split(&[4], secs(30));
+        world.run_for(millis(1)).await;
+        deployment.up([4]).await;
+        world.run_for(secs(1)).await;
+        let written = deployment.keyspace(4).put("later", "x", Local).await;
+        world.run_for(secs(1)).await;
+        assert!(purges(&deployment, 0).await);
+
+        world.run_for(secs(30)).await;
+        deployment.ready([4]).await;
+        let found = deployment.keyspace(0).get("later", All).await.expect("all are there");
+        assert_eq!(found, None, "a deleted key returns");
+        written.expect_err("no voter knew of its session");
+
+        // With a voter in reach, it takes writes right after its start.
+        deployment.down([4], End::Leave).await;
+        deployment.up([4]).await;
+        deployment.until(secs(5), "it is open", || deployment.running(4).is_some()).await;
+        deployment.keyspace(4).put("next", "x", Local).await.expect("a voter is reachable");
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_start_under_a_slow_clock_brings_no_deleted_key_back() {

@@ -229,7 +229,8 @@ impl Store {
     /// the others, and writes a key below `Quorum`. The others then delete that key. If the replica
     /// stays cut off for longer than [`purge_after`](crate::StoreExtension::purge_after), they may
     /// have purged the tombstone when the write arrives, and the key comes back. This can happen on
-    /// any replica that starts cut off, and not only on a new one.
+    /// such a new replica, and on one that was replaced or given up while it was stopped. A replica
+    /// that gave up its vote when it left takes writes only once a voter knows of its return.
     ///
     /// # Errors
     /// [`ReadError::Closed`] if the store was closed or its node ended first.

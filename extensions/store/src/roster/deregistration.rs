@@ -214,14 +214,19 @@ impl ReplicaSet<'_> {
     }
 
     /// Returns whether the local replica may store a user's write without first waiting for a voter
-    /// to learn of its session: it has voted, or a voter holds its record (PROTOCOL.md §6.10.1).
+    /// to learn of its session: it is intact, or a voter holds its record (PROTOCOL.md §6.10.1).
     /// Otherwise the voters could delete the key and purge the tombstone without this replica, and
     /// the write would later bring the key back.
     pub(crate) fn is_announced(&self) -> bool {
         // The voters had the record before the replica began to vote. A replica that was
-        // deregistered since passes too, although purges may not wait for it. Its write can then
-        // outlive a purged delete, which is a known limit (§6.10.4).
-        if !self.state.join.is_joining || self.state.own_record().has_voted() {
+        // deregistered since without knowing it passes too. Its write can then outlive a purged
+        // delete, which is a known limit (§6.10.4).
+        let own = self.state.own_record();
+        if !self.state.join.is_joining || own.is_intact() {
+            return true;
+        }
+        // A former voter that has handed over is departing, and each of its writes needs a quorum.
+        if own.has_voted() && own.has_handed_over() {
             return true;
         }
         // A new replica has no session that a voter could know of.
