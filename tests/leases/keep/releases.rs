@@ -1,5 +1,9 @@
 //! A release changes the type of the state, or the number of slots.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
 use chinwag::messages::Cbor;
 use chinwag_leases::{BoxError, Loading};
 use chinwag_sim::{check, secs};
@@ -20,7 +24,7 @@ const ALL: [u32; 3] = [0, 1, 2];
 /// there is one.
 fn release<S, F>(
     table: Option<Table>,
-    load: fn(Loading) -> F,
+    load: impl Fn(Loading) -> F + Clone + Send + Sync + 'static,
     counts: fn(&mut S) -> &mut Counts,
 ) -> impl Fn(&Host) -> Result<Add, BoxError>
 where
@@ -30,8 +34,8 @@ where
     move |host| {
         let slots = host.spread(SLOTS)?;
         let kept = match table.clone() {
-            Some(table) => slots.keep_with_checkpoints(table, secs(3_600), load)?,
-            None => slots.keep(load)?,
+            Some(table) => slots.keep_with_checkpoints(table, secs(3_600), load.clone())?,
+            None => slots.keep(load.clone())?,
         };
         Ok(adder(kept, counts))
     }
@@ -146,6 +150,44 @@ fn load_converts_a_replaced_field_through_three_releases_and_their_rollbacks() {
             }
             assert_eq!(deployment.count_at(&keys, 1, sum).await, keys.len(), "release {number}");
         }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_conversion_of_a_replaced_field_that_fails_for_a_while_is_repeated() {
+    let cases = [case("by hand-overs", [0], false), case("by checkpoints", [1], true)];
+    check_cases(0..2, &cases, |world, has_checkpoints| async move {
+        let table = has_checkpoints.then(Table::default);
+        let deployment = Deployment::new(&world, (3, Replicas::None), numbered(1, table.clone()));
+        let deployment = deployment.await;
+        let keys = deployment.keys(SLOTS);
+        assert_eq!(deployment.count_at(&keys, 7, 7).await, keys.len());
+
+        let is_down = Arc::new(AtomicBool::new(true));
+        let is_database_down = is_down.clone();
+        let load = move |slot: Loading| {
+            let is_down = is_database_down.load(Relaxed);
+            async move {
+                let sums = inherited(&slot)?;
+                if is_down { Err("no database".into()) } else { Ok(Second { sums }) }
+            }
+        };
+        deployment.install(release(table, load, |state| &mut state.sums));
+        if has_checkpoints {
+            assert_eq!(deployment.stop(&ALL, secs(0)).await, [""; 0]);
+            deployment.start(&ALL).await;
+        } else {
+            deployment.roll(0).await;
+        }
+
+        world.run_for(secs(12)).await;
+        assert!(deployment.add(&keys, 0).iter().all(|sum| *sum == 7), "counts are lost");
+        let why = deployment.unready(0).expect("the node is unready");
+        assert!(why.contains("no database") && why.contains("field `counts`"), "{why}");
+
+        is_down.store(false, Relaxed);
+        assert_eq!(deployment.count_at(&keys, 0, 7).await, keys.len());
     });
 }
 

@@ -1,10 +1,10 @@
 //! [`Loader`]: finds the state with which a lease begins.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use chinwag::Bytes;
+use chinwag::extension::excerpt;
 use chinwag::runtime::BoxFuture;
 
 use super::attempt::{catching, until_done};
@@ -55,7 +55,7 @@ impl Loader {
                 return loaded;
             }
         }
-        until_done(lease, Step::Load, || self.call_load(lease, Offer::Nothing)).await
+        until_done(lease, Step::Load, || self.make(lease)).await
     }
 
     async fn load_checkpoint(
@@ -93,41 +93,63 @@ impl Loader {
             None => Err("its holder did not use `keep`".into()),
         };
 
-        match decoded {
-            Ok(Decoded { state, ignored_field: None }) => Ok(Loaded { state, is_unsaved: false }),
+        let (failure, why) = match decoded {
+            Ok(Decoded { state, ignored_field: None }) => {
+                return Ok(Loaded { state, is_unsaved: false });
+            }
             Ok(Decoded { state, ignored_field: Some(field) }) => {
-                let offer = Offer::PartlyRead(handed.clone());
-                self.convert(lease, offer).await.or_else(|outcome| {
-                    warn_of_dropped_field(lease, &field, &outcome);
-                    Ok(Loaded { state, is_unsaved: false })
-                })
+                match self.convert(lease, Offer::PartlyRead(handed.clone())).await {
+                    Ok(converted) => return Ok(converted),
+                    // The program wants the field, so `load` must be called again.
+                    Err(failure @ Unconverted::FailedAfterInheriting(_)) => {
+                        (failure, format!("unknown field `{}`", excerpt(field.escape_debug())))
+                    }
+                    // A rollback past a new field must not wait for a `load` that it does not need.
+                    Err(failure) => {
+                        warn_of_dropped_field(lease, &field, &failure.to_string());
+                        return Ok(Loaded { state, is_unsaved: false });
+                    }
+                }
             }
-            Err(why) => {
-                let offer = Offer::Unreadable(handed.clone());
-                self.convert(lease, offer).await.map_err(|outcome| {
-                    let message = format!("its state has another type, and {outcome}: {why}");
-                    reading.fail(&message);
-                    message.into()
-                })
-            }
+            Err(why) => match self.convert(lease, Offer::Unreadable(handed.clone())).await {
+                Ok(converted) => return Ok(converted),
+                Err(failure) => (failure, why.to_string()),
+            },
+        };
+
+        let message = format!("its state has another type, and {failure}: {why}");
+        reading.fail(&message);
+        Err(message.into())
+    }
+
+    /// Lets the program's `load` inherit a state. The converted state is unsaved.
+    async fn convert(&self, lease: &LeaseInfo, offer: Offer) -> Result<Loaded, Unconverted> {
+        let loading = Loading::new(lease, offer);
+        let is_taken = loading.is_taken.clone();
+        let made = catching(async { (self.load)(loading).await }).await;
+
+        match (made, is_taken.load(Relaxed)) {
+            (Ok(state), true) => Ok(Loaded { state, is_unsaved: true }),
+            (Ok(_), false) => Err(Unconverted::NotInherited),
+            (Err(error), true) => Err(Unconverted::FailedAfterInheriting(error)),
+            (Err(error), false) => Err(Unconverted::Failed(error)),
         }
     }
 
-    /// Lets the program's `load` inherit a state. The error says what `load` has done instead.
-    async fn convert(&self, lease: &LeaseInfo, offer: Offer) -> Result<Loaded, String> {
-        match catching(self.call_load(lease, offer)).await {
-            Ok(made) if made.is_unsaved => Ok(made),
-            Ok(_) => Err("`load` did not inherit it".to_owned()),
-            Err(error) => Err(format!("`load` has failed ({error})")),
-        }
+    /// Calls the program's `load` for a slot that has no state.
+    async fn make(&self, lease: &LeaseInfo) -> Result<Loaded, BoxError> {
+        let state = (self.load)(Loading::new(lease, Offer::Nothing)).await?;
+        Ok(Loaded { state, is_unsaved: false })
     }
+}
 
-    /// Calls the program's `load`. Its result is unsaved if it has taken the state of `offer`.
-    async fn call_load(&self, lease: &LeaseInfo, offer: Offer) -> Result<Loaded, BoxError> {
-        let is_taken = Arc::new(AtomicBool::new(false));
-        let loading = Loading { lease: lease.clone(), offer, is_taken: is_taken.clone() };
-
-        let state = (self.load)(loading).await?;
-        Ok(Loaded { state, is_unsaved: is_taken.load(Relaxed) })
-    }
+/// What the program's `load` has done instead of converting a state.
+#[derive(Debug, thiserror::Error)]
+enum Unconverted {
+    #[error("`load` did not inherit it")]
+    NotInherited,
+    #[error("`load` has failed ({0})")]
+    Failed(BoxError),
+    #[error("`load` has inherited it and then failed ({0})")]
+    FailedAfterInheriting(BoxError),
 }

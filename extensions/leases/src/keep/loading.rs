@@ -26,12 +26,17 @@ pub(super) enum Offer {
 /// The argument of the function `load` of [`Slots::keep`](crate::Slots::keep): a slot that needs a
 /// state.
 pub struct Loading {
-    pub(super) lease: LeaseInfo,
-    pub(super) offer: Offer,
+    lease: LeaseInfo,
+    offer: Offer,
+    /// Whether [`inherit`](Self::inherit) has returned the state.
     pub(super) is_taken: Arc<AtomicBool>,
 }
 
 impl Loading {
+    pub(super) fn new(lease: &LeaseInfo, offer: Offer) -> Self {
+        Self { lease: lease.clone(), offer, is_taken: Arc::default() }
+    }
+
     /// Returns the number of the slot.
     pub fn slot(&self) -> u32 {
         self.lease.slot()
@@ -68,8 +73,10 @@ impl Loading {
     ///
     /// `load` is also called for a state that this program can read, but with a field that it would
     /// ignore, as when one field has replaced another. This method then returns the state only as a
-    /// type that ignores none of its fields, and otherwise `None`. If `load` fails or does not
-    /// inherit such a state, the slot takes it without those fields, and a warning is logged.
+    /// type that ignores none of its fields, and otherwise `None`. If `load` inherits such a
+    /// state and then fails, the slot waits, and `load` is called again. If `load` ends without
+    /// inheriting it, the slot takes it without those fields, and a warning is logged. So call this
+    /// method before anything that can fail.
     ///
     /// # Errors
     /// [`InheritError`] if this program cannot read the state, and it is no valid `B` either.
