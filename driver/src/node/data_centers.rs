@@ -1,6 +1,6 @@
 //! [`NameWarnings`]: warns of a member whose data centre is probably misnamed.
 //!
-//! Such a member is alone in its data centre, so it is a `LocalQuorum` by itself.
+//! Such a member counts as another data centre, so its neighbours do not choose it as a local one.
 
 use chinwag_core::membership::{Member, Snapshot};
 
