@@ -1,8 +1,9 @@
 //! A release changes the type of the state, or the number of slots.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 
 use chinwag::messages::Cbor;
 use chinwag_leases::{BoxError, Loading};
@@ -166,9 +167,16 @@ fn a_conversion_of_a_replaced_field_that_fails_for_a_while_is_repeated() {
 
         let is_down = Arc::new(AtomicBool::new(true));
         let is_database_down = is_down.clone();
+        let tried = Arc::new(Mutex::new(BTreeSet::new()));
         let load = move |slot: Loading| {
             let is_down = is_database_down.load(Relaxed);
+            let is_first = tried.lock().expect("no panic").insert((slot.slot(), slot.token()));
             async move {
+                // The first call for a lease fails after it has inherited, and the others before.
+                if is_down && !is_first {
+                    return Err("no database".into());
+                }
+
                 let sums = inherited(&slot)?;
                 if is_down { Err("no database".into()) } else { Ok(Second { sums }) }
             }

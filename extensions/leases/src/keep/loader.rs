@@ -1,6 +1,8 @@
 //! [`Loader`]: finds the state with which a lease begins.
 
+use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use chinwag::Bytes;
@@ -41,16 +43,17 @@ impl Loader {
         handed: &mut HandedState,
     ) -> Loaded {
         let reading = health.reading(lease);
+        let attempts = Attempts { lease, reading, has_inherited: AtomicBool::new(false) };
 
         if matches!(handed, HandedState::State { .. }) {
-            let read = || self.read(lease, &reading, handed);
+            let read = || self.read(&attempts, handed);
             let Loaded { state, .. } = until_done(lease, Step::ReadState, read).await;
             *handed = HandedState::Nothing;
             return Loaded { state, is_unsaved: true };
         }
 
         if let Some(checkpointing) = &self.checkpointing {
-            let load = || self.load_checkpoint(lease, &reading, checkpointing);
+            let load = || self.load_checkpoint(&attempts, checkpointing);
             if let Some(loaded) = until_done(lease, Step::LoadCheckpoint, load).await {
                 return loaded;
             }
@@ -60,32 +63,30 @@ impl Loader {
 
     async fn load_checkpoint(
         &self,
-        lease: &LeaseInfo,
-        reading: &Reading<'_>,
+        attempts: &Attempts<'_>,
         Checkpointing { checkpoints, traffic, .. }: &Checkpointing,
     ) -> Result<Option<Loaded>, BoxError> {
         let permit = traffic.permit(CallKind::Load, None).await;
-        let bytes = match permit.run(checkpoints.load(lease)).await {
+        let bytes = match permit.run(checkpoints.load(attempts.lease)).await {
             Ok(Some(bytes)) => bytes,
             Ok(None) => return Ok(None),
             Err(error) => {
                 if error.is::<Unreadable>() {
-                    reading.fail(&error);
+                    attempts.reading.fail(&error);
                 }
                 return Err(error);
             }
         };
 
         traffic.note_len(bytes.len());
-        self.read(lease, reading, &wrap_cbor(bytes)).await.map(Some)
+        self.read(attempts, &wrap_cbor(bytes)).await.map(Some)
     }
 
     /// Returns the state in `handed`, which the program's `load` may convert. It is unsaved
     /// if so.
     async fn read(
         &self,
-        lease: &LeaseInfo,
-        reading: &Reading<'_>,
+        attempts: &Attempts<'_>,
         handed: &HandedState,
     ) -> Result<Loaded, BoxError> {
         let decoded = match cbor_in(handed) {
@@ -93,46 +94,42 @@ impl Loader {
             None => Err("its holder did not use `keep`".into()),
         };
 
-        let (failure, why) = match decoded {
-            Ok(Decoded { state, ignored_field: None }) => {
-                return Ok(Loaded { state, is_unsaved: false });
-            }
+        match decoded {
+            Ok(Decoded { state, ignored_field: None }) => Ok(Loaded { state, is_unsaved: false }),
             Ok(Decoded { state, ignored_field: Some(field) }) => {
-                match self.convert(lease, Offer::PartlyRead(handed.clone())).await {
-                    Ok(converted) => return Ok(converted),
-                    // The program wants the field, so `load` must be called again.
-                    Err(failure @ Unconverted::FailedAfterInheriting(_)) => {
-                        (failure, format!("unknown field `{}`", excerpt(field.escape_debug())))
+                let offer = Offer::PartlyRead(handed.clone());
+                self.convert(attempts, offer).await.or_else(|outcome| {
+                    // The program has shown that it wants the field, so `load` is called again.
+                    if attempts.has_inherited.load(Relaxed) {
+                        let why = format!("unknown field `{}`", excerpt(field.escape_debug()));
+                        return Err(attempts.fail_to_convert(&outcome, why));
                     }
-                    // A rollback past a new field must not wait for a `load` that it does not need.
-                    Err(failure) => {
-                        warn_of_dropped_field(lease, &field, &failure.to_string());
-                        return Ok(Loaded { state, is_unsaved: false });
-                    }
-                }
-            }
-            Err(why) => match self.convert(lease, Offer::Unreadable(handed.clone())).await {
-                Ok(converted) => return Ok(converted),
-                Err(failure) => (failure, why.to_string()),
-            },
-        };
 
-        let message = format!("its state has another type, and {failure}: {why}");
-        reading.fail(&message);
-        Err(message.into())
+                    // A rollback past a new field must not wait for a `load` that it does not need.
+                    warn_of_dropped_field(attempts.lease, &field, &outcome);
+                    Ok(Loaded { state, is_unsaved: false })
+                })
+            }
+            Err(why) => {
+                let converted = self.convert(attempts, Offer::Unreadable(handed.clone())).await;
+                converted.map_err(|outcome| attempts.fail_to_convert(&outcome, why))
+            }
+        }
     }
 
-    /// Lets the program's `load` inherit a state. The converted state is unsaved.
-    async fn convert(&self, lease: &LeaseInfo, offer: Offer) -> Result<Loaded, Unconverted> {
-        let loading = Loading::new(lease, offer);
+    /// Lets the program's `load` inherit a state. The error says what `load` has done instead.
+    async fn convert(&self, attempts: &Attempts<'_>, offer: Offer) -> Result<Loaded, String> {
+        let loading = Loading::new(attempts.lease, offer);
         let is_taken = loading.is_taken.clone();
         let made = catching(async { (self.load)(loading).await }).await;
 
-        match (made, is_taken.load(Relaxed)) {
-            (Ok(state), true) => Ok(Loaded { state, is_unsaved: true }),
-            (Ok(_), false) => Err(Unconverted::NotInherited),
-            (Err(error), true) => Err(Unconverted::FailedAfterInheriting(error)),
-            (Err(error), false) => Err(Unconverted::Failed(error)),
+        let is_taken = is_taken.load(Relaxed);
+        attempts.has_inherited.fetch_or(is_taken, Relaxed);
+
+        match made {
+            Ok(state) if is_taken => Ok(Loaded { state, is_unsaved: true }),
+            Ok(_) => Err("`load` did not inherit it".to_owned()),
+            Err(error) => Err(format!("`load` has failed ({error})")),
         }
     }
 
@@ -143,13 +140,19 @@ impl Loader {
     }
 }
 
-/// What the program's `load` has done instead of converting a state.
-#[derive(Debug, thiserror::Error)]
-enum Unconverted {
-    #[error("`load` did not inherit it")]
-    NotInherited,
-    #[error("`load` has failed ({0})")]
-    Failed(BoxError),
-    #[error("`load` has inherited it and then failed ({0})")]
-    FailedAfterInheriting(BoxError),
+/// What the attempts to read the state of one lease share.
+struct Attempts<'a> {
+    lease: &'a LeaseInfo,
+    reading: Reading<'a>,
+    /// Whether the program's `load` has inherited the state in any attempt.
+    has_inherited: AtomicBool,
+}
+
+impl Attempts<'_> {
+    /// Makes the node unready, and returns the error of a state that `load` has not converted.
+    fn fail_to_convert(&self, outcome: &str, why: impl Display) -> BoxError {
+        let message = format!("its state has another type, and {outcome}: {why}");
+        self.reading.fail(&message);
+        message.into()
+    }
 }
