@@ -114,6 +114,7 @@ impl Checker<'_> {
                 never_ran && (is_impatient || self.fills_the_queue(op)) || self.needs_memory(op)
             }
             Code::Unavailable if self.has_dial_failed(op, status) => true,
+            Code::Unavailable if self.is_before_the_join(op, status) => true,
             // A stream that has sent a chunk is not retried on a new connection, even if none of
             // its bytes have reached the network.
             Code::Unavailable if has_chunks && self.was_broken(op, life) => true,
@@ -138,6 +139,17 @@ impl Checker<'_> {
             ["cannot connect", "no hello"].iter().any(|it| status.message.contains(it));
         let start = op.started.time..op.started.time;
         op.order.kind.is_call() && status.never_sent() && is_of_dial && self.was_broken(op, &start)
+    }
+
+    /// Whether a handler made `op` on a node that had just started again, and knew no member yet.
+    /// Its seed learns of it first, and the seed's call can overtake the list of members.
+    fn is_before_the_join(&self, op: &Op, status: &Status) -> bool {
+        let is_alone = status.never_sent() && status.message.contains("(0 besides this node)");
+        let is_restart = |trouble| match trouble {
+            Trouble::Left(run) => run != op.via.run && self.host_of(run) == op.from,
+            _ => false,
+        };
+        op.via.parent.is_some() && is_alone && self.was(&life_of(op), is_restart)
     }
 
     /// Whether `op` lasted for its whole default or short timeout, to within 1 ms. A nested
