@@ -74,9 +74,9 @@ impl Loading {
     /// `load` is also called for a state that this program can read, but with a field that it would
     /// ignore, as when one field has replaced another. This method then returns the state only as a
     /// type that ignores none of its fields, and otherwise `None`. If `load` inherits such a
-    /// state and then fails, the slot waits, and `load` is called again. If `load` ends without
-    /// inheriting it, the slot takes it without those fields, and a warning is logged. So call this
-    /// method before anything that can fail.
+    /// state and then fails, the slot waits, and `load` is called again. If no call of `load` for
+    /// this lease has inherited it, the slot takes it without those fields, and a warning is
+    /// logged. So call this method before anything that can fail.
     ///
     /// # Errors
     /// [`InheritError`] if this program cannot read the state, and it is no valid `B` either.

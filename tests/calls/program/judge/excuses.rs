@@ -141,8 +141,9 @@ impl Checker<'_> {
         op.order.kind.is_call() && status.never_sent() && is_of_dial && self.was_broken(op, &start)
     }
 
-    /// Whether a handler made `op` on a node that had just started again, and knew no member yet.
-    /// Its seed learns of it first, and the seed's call can overtake the list of members.
+    /// Whether a handler made `op` on a node that knew no member, in the burst in which that node
+    /// left and started again. Its seed learns of it first, and the seed's call can overtake the
+    /// list of members.
     fn is_before_the_join(&self, op: &Op, status: &Status) -> bool {
         let is_alone = status.never_sent() && status.message.contains("(0 besides this node)");
         let is_restart = |trouble| match trouble {

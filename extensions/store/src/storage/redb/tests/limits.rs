@@ -1,5 +1,5 @@
-//! Files on full and throttled disks. `TEST_FULL_SIZE=1` runs these tests at eight times their usual
-//! size, and `--nocapture` shows their figures.
+//! Files on full and throttled disks. `TEST_FULL_SIZE=1` runs these tests at eight times their
+//! usual size, and `--nocapture` shows their figures.
 
 use std::ops::Range;
 use std::time::Duration;
