@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use chinwag::Bytes;
 use chinwag::cluster::WeakNode;
-use chinwag_sim::{World, check, millis};
+use chinwag_sim::{World, check, millis, secs, step_back};
 use chinwag_store::{Document, Entry, Key, MemoryStorage, Storage, Version};
 
 use super::cluster::{Disk, contents};
-use super::swarm::{Scene, power_failure, swarm, users_write_and_things_go_wrong};
+use super::swarm::{HOSTS, Scene, TIME, power_failure, swarm, users_write_and_things_go_wrong};
 
 /// A defect of a storage.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,6 +90,10 @@ impl Storage for Mutant {
     async fn merge(&self, keyspace: &str, documents: Vec<(Key, Document)>) -> Result<(), !> {
         match self.wrong {
             Wrong::TiesByArrival => {
+                // The replica passes on no document that its index knows to be older. So the defect
+                // shows only between writes that wait for the disk together, and acts after that.
+                self.disk.merge(keyspace, documents.clone()).await?;
+
                 let stored: BTreeMap<Key, Version> = {
                     let entries = self.disk.below.scan(keyspace, None, usize::MAX).await?;
                     entries.into_iter().map(|entry| (entry.key, entry.version)).collect()
@@ -100,6 +104,7 @@ impl Storage for Mutant {
                         .then(|| (key.clone(), *stored))
                 });
                 self.disk.below.purge(keyspace, &ties.collect::<Vec<_>>()).await?;
+                return self.disk.below.merge(keyspace, documents).await;
             }
             Wrong::PurgesByAge => self.age(keyspace).await?,
             Wrong::AcknowledgesFirst => {
@@ -138,9 +143,9 @@ impl Storage for Mutant {
 }
 
 /// Searches for the defect, and returns the message of the failure.
-fn found(first_seed: u64, trouble: fn(&World), open: fn(Disk) -> Mutant) -> String {
+fn found(trouble: fn(&World), open: fn(Disk) -> Mutant) -> String {
     let search = || {
-        check(first_seed..first_seed + 200, |world| async move {
+        check(0..200, |world| async move {
             // Only values are compared, because users cannot see that a tombstone is missing.
             let looked_at = |document: &Document| !document.is_tombstone();
             let scene = Scene { looked_at, rewrites: false, ..Scene::new(trouble, open) };
@@ -151,11 +156,27 @@ fn found(first_seed: u64, trouble: fn(&World), open: fn(Disk) -> Mutant) -> Stri
     failed.downcast_ref::<String>().expect("words").clone()
 }
 
+/// Sets all wall clocks back for as long as users write. Stamps then advance only by their
+/// counters, so concurrent writes often tie.
+fn clocks_go_back(world: &World) {
+    for host in 0..u32::try_from(HOSTS).expect("few") {
+        world.now_goes_wrong().clock(host, step_back(secs(TIME)));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_correct_storage_passes_with_frequent_ties() {
+    check(0..4, |world| async move {
+        let scene = Scene { rewrites: false, ..Scene::new(clocks_go_back, |disk| disk) };
+        users_write_and_things_go_wrong(&world, scene).await;
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn ties_by_arrival_are_found() {
-    // Ties are rare, so the search begins at a seed that has had one.
-    let text = found(83, swarm, |disk| Mutant::new(Wrong::TiesByArrival, disk));
+    let text = found(clocks_go_back, |disk| Mutant::new(Wrong::TiesByArrival, disk));
     let says = ["replicas differ", "a write is lost", "a read of"];
     assert!(says.iter().any(|words| text.contains(words)), "{text}");
 }
@@ -163,7 +184,7 @@ fn ties_by_arrival_are_found() {
 #[test]
 #[ignore = "slow"]
 fn tombstones_purged_by_age_are_found() {
-    let text = found(0, swarm, |disk| Mutant::new(Wrong::PurgesByAge, disk));
+    let text = found(swarm, |disk| Mutant::new(Wrong::PurgesByAge, disk));
     let says = ["replicas differ", "a delete undone", "a write is lost", "a read of"];
     assert!(says.iter().any(|words| text.contains(words)), "{text}");
 }
@@ -171,7 +192,7 @@ fn tombstones_purged_by_age_are_found() {
 #[test]
 #[ignore = "slow"]
 fn acknowledging_before_it_is_durable_is_found() {
-    let text = found(0, power_failure, |disk| Mutant::new(Wrong::AcknowledgesFirst, disk));
+    let text = found(power_failure, |disk| Mutant::new(Wrong::AcknowledgesFirst, disk));
     let says = ["a write is lost", "a read of"];
     assert!(says.iter().any(|words| text.contains(words)), "{text}");
 }

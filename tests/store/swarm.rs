@@ -19,12 +19,12 @@ use super::old_copies::{self, OldVolume};
 use super::oracle::{Past, UserLog};
 use super::rewriting::{self, Rewrites};
 
-const HOSTS: usize = 5;
+pub(crate) const HOSTS: usize = 5;
 const KEYS: u32 = 6;
 /// The most hosts that lose their storage. They are a minority.
 const LOSERS_MAX: usize = 2;
 /// The duration of the writes and faults, in seconds.
-const TIME: u64 = 40;
+pub(crate) const TIME: u64 = 40;
 
 /// Counts of events, which show that the runs have exercised the rules.
 #[derive(Clone, Copy, Debug, Default)]
