@@ -98,17 +98,21 @@ impl Loader {
             Ok(Decoded { state, ignored_field: None }) => Ok(Loaded { state, is_unsaved: false }),
             Ok(Decoded { state, ignored_field: Some(field) }) => {
                 let offer = Offer::PartlyRead(handed.clone());
-                self.convert(attempts, offer).await.or_else(|outcome| {
+                match self.convert(attempts, offer).await {
+                    Ok(converted) => Ok(converted),
+
                     // The program has shown that it wants the field, so `load` is called again.
-                    if attempts.has_inherited.load(Relaxed) {
+                    Err(outcome) if attempts.has_inherited.load(Relaxed) => {
                         let why = format!("unknown field `{}`", excerpt(field.escape_debug()));
-                        return Err(attempts.fail_to_convert(&outcome, why));
+                        Err(attempts.fail_to_convert(&outcome, why))
                     }
 
                     // A rollback past a new field must not wait for a `load` that it does not need.
-                    warn_of_dropped_field(attempts.lease, &field, &outcome);
-                    Ok(Loaded { state, is_unsaved: false })
-                })
+                    Err(outcome) => {
+                        warn_of_dropped_field(attempts.lease, &field, &outcome);
+                        Ok(Loaded { state, is_unsaved: false })
+                    }
+                }
             }
             Err(why) => {
                 let converted = self.convert(attempts, Offer::Unreadable(handed.clone())).await;
@@ -140,7 +144,7 @@ impl Loader {
     }
 }
 
-/// What the attempts to read the state of one lease share.
+/// The context of all attempts to read the state of one lease.
 struct Attempts<'a> {
     lease: &'a LeaseInfo,
     reading: Reading<'a>,

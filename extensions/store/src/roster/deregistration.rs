@@ -225,10 +225,12 @@ impl ReplicaSet<'_> {
         if !self.state.join.is_joining || own.is_intact() {
             return true;
         }
+
         // A former voter that has handed over is departing, and each of its writes needs a quorum.
         if own.has_voted() && own.has_handed_over() {
             return true;
         }
+
         // A new replica has no session that a voter could know of.
         if self.state.is_new() {
             return false;
